@@ -345,6 +345,18 @@ def test_stop_aborts_a_running_answer_and_prevents_a_queued_one(app, window):
     window.page.evaluate("document.forms[0].stop.click()")
 
 
+def test_the_page_forgets_a_deleted_chat(app, window):
+    app.subscription.pause()
+    window.ask("Old")
+    window.shows(("Old", "", "answering"))
+    app.holdfast.stream(f"chats/ann/{window.chat}").delete()
+    window.shows()
+    app.subscription.resume()
+    window.ask("New")
+    app.model_call().send("yield", "Yes").send("finish")
+    window.shows(("New", "Yes", "complete"))
+
+
 def test_the_page_loads_50_turns_in_a_few_requests(app, page):
     chat_id = uuid4()
     chat = app.holdfast.chat(f"chats/ann/{chat_id}")

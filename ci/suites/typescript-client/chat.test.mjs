@@ -1,12 +1,13 @@
 // `answer()` and `chat()`.
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { buffer } from "node:stream/consumers";
 import { describe, it } from "node:test";
 
-import { FailResponse, Holdfast, RetryLater } from "@holdfast/client";
+import { FailResponse, Holdfast, Park, RetryLater } from "@holdfast/client";
 import { serveChat, textOf } from "@holdfast/client/ai-sdk";
 
-import { append, create, during, gate, range, remove, status, subscription, TOGETHER, until, urls } from "./cluster.mjs";
+import { append, create, during, gate, range, remove, status, subscription, TOGETHER, trim, until, urls } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
 import { cutInside, proxy, serve } from "./servers.mjs";
 
@@ -35,6 +36,27 @@ function watched(before) {
     return fetch(url, init);
   }
   return new Holdfast({ urls, fetch: send });
+}
+
+/** Returns a function that waits for the next event of `serveChat()` with this field. */
+async function served(test, chat, parameters) {
+  const request = new Request(`http://localhost/?${new URLSearchParams(parameters)}`);
+  const reader = (await serveChat(holdfast, chat.name, request)).body.pipeThrough(new TextDecoderStream()).getReader();
+  test.after(() => reader.cancel());
+  return async (field) => {
+    for (;;) {
+      const event = JSON.parse((await reader.read()).value.slice("data:".length));
+      if (event[field]) return event;
+    }
+  };
+}
+
+/** Unlike `take`, this leaves the generator open. */
+async function nextWhere(events, matches) {
+  for (;;) {
+    const { value } = await events.next();
+    if (matches(value)) return value;
+  }
 }
 
 describe("chats", TOGETHER, patient(() => {
@@ -241,6 +263,116 @@ describe("chats", TOGETHER, patient(() => {
     }
   });
 
+  it("continues a fork that is made as the manual says", async (test) => {
+    const manual = readFileSync(new URL("responses.md", import.meta.url), "utf8");
+    const [, code] = /^### Fork a chat$.*?^```js\nexport (.*?)^```/ms.exec(manual);
+    const forkChat = new Function("holdfast", `return ${code}`)(holdfast);
+    const [source, target] = [holdfast.chat("branched/1"), holdfast.chat("branched/2")];
+    await source.stop("stopped");
+    for (const id of ["a", "stopped", "omitted"]) await source.ask(id, id);
+    void holdfast.answer("branched/*", echo, { signal: during(test) });
+    await ended(source);
+    await forkChat(source, target, (await source.read()).slice(0, 2));
+    await target.ask("b", "b");
+    await take(target.follow(), ({ answer }) => answer?.id === "b" && answer.closeReason);
+    assert.deepEqual(await ended(target), [["a", "u:a", "complete"], ["stopped", "", "cancelled"], ["b", "u:a a:u:a u:b", "complete"]]);
+  });
+
+  for (const cause of ["retention", "snapshot", "emptied"]) {
+    it(`takes no trimmed answer for a whole one: ${cause}`, async (test) => {
+      const chat = holdfast.chat(`trimmed-${cause}/1`);
+      const headers = cause === "retention" ? { "stream-retention-bytes": "8" } : {};
+      const answer = holdfast.stream(chat.answerStream("a"), { headers });
+      await chat.ask("a", "a");
+      await answer.create();
+      const { offset } = await (await served(test, chat, { answer: "a" }))("offset");
+      const early = chat.follow({ signal: during(test) });
+      await nextWhere(early, (event) => event.answer);
+      await answer.append('"Do not "');
+      if (cause !== "retention") await trim(chat.answerStream("a"));
+      if (cause !== "emptied") await answer.append('"delete it."');
+      await until(async () => parseInt((await fetch(answer.url, { method: "HEAD" })).headers.get("stream-earliest-offset"), 10));
+      assert.deepEqual(summary(await chat.read()), [["a", "", undefined]]);
+      const late = chat.follow({ signal: during(test) });
+      await late.next();
+      await answer.close();
+
+      for (const events of [early, late, chat.follow()]) {
+        const taken = await take(events, (event) => event.answer?.closeReason);
+        assert.deepEqual([taken.map((event) => event.answer?.text).join(""), taken.at(-1).answer.closeReason], ["", "failed"]);
+      }
+      for (const start of [{}, { offset: "-1" }, { offset }]) {
+        const next = await served(test, chat, { answer: "a", ...start });
+        assert.deepEqual(await next("closeReason"), { values: [], discard: true, closeReason: "failed" });
+      }
+      const loaded = await serveChat(holdfast, chat.name, new Request("http://localhost/"));
+      assert.deepEqual(await loaded.json(), [{ id: "a", prompt: "a", values: [], closeReason: "failed" }]);
+      await chat.ask("b", "b");
+      void holdfast.answer(`trimmed-${cause}/*`, echo, { signal: during(test) });
+      assert.deepEqual(await ended(chat), [["a", "", "failed"], ["b", "u:b", "complete"]]);
+    });
+  }
+
+  for (const state of ["queued", "running", "ended"]) {
+    it(`reports the deletion of a chat whose answer is ${state}, and follows its successor`, async (test) => {
+      const chat = holdfast.chat(`cleared/${state}`);
+      await chat.ask("a", "a");
+      if (state !== "queued") await create(chat.answerStream("a"), ["old"]);
+      if (state === "ended") await chat.stop("a");
+      const [{ next: after }] = await chat.read();
+      const events = chat.follow({ signal: during(test) });
+      await events.next();
+      const page = await served(test, chat, { answer: "a" });
+      if (state !== "queued") await page("offset");
+      await remove(chat.name);
+      if (state !== "queued") await remove(chat.answerStream("a"));
+      await chat.ask("b", "b");
+      await holdfast.respond(chat.answerStream("b"), ["new"]);
+
+      for (const reader of [events, chat.follow({ after })]) {
+        const taken = await take(reader, ({ answer }) => answer?.id === "b" && answer.closeReason);
+        assert.deepEqual(taken.filter(({ answer }) => !answer), [{ deleted: true }, { question: { id: "b", prompt: "b" } }]);
+      }
+      for (const next of [...(state === "ended" ? [] : [page]), await served(test, chat, { answer: "a" })]) {
+        const { values, closeReason } = await next("closeReason");
+        assert.deepEqual([values[0].errorText, closeReason], ["The chat was deleted.", "failed"]);
+      }
+    });
+  }
+
+  it("does not answer the queued questions of a deleted chat", async (test) => {
+    const chat = holdfast.chat("withdrawn/1");
+    const ids = ["a", "b", "c"];
+    await create(chat.name, ids.map((id) => ({ id, prompt: id })));
+    const called = [];
+    async function generate(_, __, { id }) {
+      called.push(id);
+      if (id === "a") await remove(chat.name).then(() => chat.ask("d", "d"));
+      return [id];
+    }
+    const shutdown = new AbortController();
+    test.after(() => shutdown.abort());
+    const worker = holdfast.answer("withdrawn/*", generate, { signal: shutdown.signal, turns: 0, concurrency: 1, onError() {} });
+    await until(() => called.includes("d"));
+    shutdown.abort();
+    await worker;
+    assert.deepEqual([...new Set(called)], ["a", "d"]);
+    await assert.rejects(holdfast.read(chat.answerStream("b")), { code: "stream_not_found" });
+  });
+
+  it("fails a turn whose model throws Park, and continues", async (test) => {
+    const chat = holdfast.chat("unparked/1");
+    for (const id of ["a", "b"]) await chat.ask(id, id);
+    function* generate(messages, _, { id }) {
+      if (id === "a") throw new Park("no credit");
+      yield* echo(messages);
+    }
+    const errors = [];
+    void holdfast.answer("unparked/*", generate, { signal: during(test), onError: ({ message }) => errors.push(message) });
+    assert.deepEqual(await ended(chat), [["a", "", "failed"], ["b", "u:b", "complete"]]);
+    assert(errors.includes("no credit"));
+  });
+
   it("takes the text of a model for text, although it looks like an event stream", async (test) => {
     const text = 'data: {"type":"start-step"}\n\ndata: {"type":"error","errorText":"x"}\n\n';
     const chat = holdfast.chat("prose/1");
@@ -285,6 +417,9 @@ describe("chats", TOGETHER, patient(() => {
     await assert.rejects(client.chat("bad/1").ask("a", {}), /prompt must be a string/);
     assert.throws(() => client.chat("bad/bob/../ann"), TypeError);
     for (const pattern of ["bad", "*/*", "**"]) await assert.rejects(client.answer(pattern, echo), /name of a bucket/);
+    assert.throws(() => client.chat("_default/1"), /bucket _default/);
+    await assert.rejects(client.answer("_default/*", echo), /bucket _default/);
+    await assert.rejects(client.answer("bad/*", echo, { ttlSeconds: 5 }), /no option ttlSeconds/);
     await assert.rejects(client.answer("bad/*"), /generate must be/);
     for (const options of [{ turns: -1 }, { maxAttempts: 0 }, { timeoutMs: 0 }, { webhook: undefined }, { contentType: "image/png" }]) {
       await assert.rejects(client.answer("bad/*", echo, options), new RegExp(`${Object.keys(options)} must be`));

@@ -9,9 +9,9 @@ from contextlib import aclosing, closing, contextmanager
 
 import httpx
 import pytest
-from support import Proxy, eventually, until
+from support import Proxy, compact, eventually, until
 
-from holdfast import Conflict, FailResponse, InvalidRequest, InvalidWebhook, RetryLater
+from holdfast import Conflict, FailResponse, InvalidRequest, InvalidWebhook, NotFound, Park, RetryLater
 
 if sys.version_info < (3, 11):
     from exceptiongroup import ExceptionGroup
@@ -33,6 +33,13 @@ def asked(client, name, *ids):
     for id in ids:
         chat.ask(id, id)
     return chat
+
+
+def until_ending(events, id):
+    for event in events:
+        yield event
+        if event.get("answer", {}).get("id") == id and "closeReason" in event["answer"]:
+            return
 
 
 @contextmanager
@@ -98,6 +105,97 @@ def test_turns_whose_answers_have_unusable_names_fail_and_the_chat_continues(cli
     assert [message.value for message in client.read(chat.answer_stream("foreign"))] == ["kept"]
     send("POST", "foreign", {"stream-closed": "true"})
     assert ended(chat) == expected
+
+
+def test_a_fork_with_closed_answers_continues(client, name):
+    source, target = asked(client, f"{name}/1", "a", "omitted"), client.chat(f"{name}/2")
+    with answering(client, f"{name}/*", echo), closing(target.follow()) as events:
+        ended(source)
+        turn = source.read()[0]
+        headers = {"Stream-Closed": "true", "Stream-Close-Reason": turn.close_reason}
+        client.fork(source.answer_stream("a"), target.answer_stream("a"), headers=headers)
+        client.fork(source.name, target.name, offset=turn.next)
+        target.ask("b", "b")
+        list(until_ending(events, "b"))
+        assert ended(target) == TWO_TURNS
+
+
+@pytest.mark.parametrize("cause", ["retention", "snapshot", "emptied"])
+def test_no_trimmed_answer_is_taken_for_a_whole_one(client, url, name, cause):
+    chat = asked(client, f"{name}/1", "a", "b")
+    answer = client.stream(chat.answer_stream("a"))
+    answer.create(headers={"stream-retention-bytes": "8"} if cause == "retention" else None)
+    early, late = chat.follow(), chat.follow()
+    next(early)
+    offset = answer.append("Do not ")
+    if cause != "retention":
+        compact(url, answer.name, offset, {})
+    if cause != "emptied":
+        answer.append("delete it.")
+    until(lambda: int(client.request("HEAD", f"/v1/stream/{answer.name}").headers["stream-earliest-offset"]))
+    assert [(turn.text, turn.close_reason) for turn in chat.read()] == [("", None)] * 2
+    next(late)
+    answer.close()
+    for events in (early, late, chat.follow()):
+        with closing(events):
+            updates = [event["answer"] for event in until_ending(events, "a") if "answer" in event]
+        assert ({update["text"] for update in updates}, updates[-1]["closeReason"]) == ({""}, "failed")
+    with answering(client, f"{name}/*", echo):
+        assert ended(chat) == [("a", "", "failed"), ("b", "u:b", "complete")]
+
+
+@pytest.mark.parametrize("state", ["queued", "running", "ended"])
+async def test_the_deletion_of_a_chat_is_reported_and_its_successor_is_followed(client, aclient, name, state):
+    chat = asked(client, f"{name}/1", "a")
+    answer = client.stream(chat.answer_stream("a"))
+    if state != "queued":
+        answer.create()
+    if state == "ended":
+        answer.close()
+    [turn] = chat.read()
+    blocking, asynchronous = chat.follow(), aclient.chat(chat.name).follow()
+    assert next(blocking) == await anext(asynchronous)
+    client.stream(chat.name).delete()
+    if state != "queued":
+        answer.delete()
+    chat.ask("b", "b")
+    client.respond(chat.answer_stream("b"), ["new"])
+    expected = [{"deleted": True}, {"question": {"id": "b", "prompt": "b"}}]
+    for events in (blocking, chat.follow(after=turn.next)):
+        with closing(events):
+            assert [event for event in until_ending(events, "b") if "answer" not in event] == expected
+    async with aclosing(asynchronous):
+        others = (event async for event in asynchronous if "answer" not in event)
+        assert [await anext(others) for _ in expected] == expected
+
+
+def test_the_queued_questions_of_a_deleted_chat_are_not_answered(client, name):
+    chat, called = asked(client, f"{name}/1", "a", "b", "c"), []
+
+    def generate(_, question):
+        called.append(question.id)
+        if question.id == "a":
+            client.stream(chat.name).delete()
+            chat.ask("d", "d")
+        return [question.id]
+
+    with answering(client, f"{name}/*", generate, turns=0, concurrency=1):
+        until(lambda: "d" in called)
+    assert set(called) == {"a", "d"}
+    with pytest.raises(NotFound):
+        client.read(chat.answer_stream("b"))
+
+
+def test_park_fails_the_turn_and_the_chat_continues(client, name, caplog):
+    def generate(messages, question):
+        if question.id == "a":
+            raise Park("no credit")
+        yield from echo(messages)
+
+    chat = asked(client, f"{name}/1", "a", "b")
+    with answering(client, f"{name}/*", generate):
+        assert ended(chat) == [("a", "", "failed"), ("b", "u:b", "complete")]
+    assert "no credit" in caplog.text
 
 
 def test_content_type_that_the_server_rejects_fails_the_turn(client, name):
@@ -377,6 +475,10 @@ def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
     for pattern in ("bad", "*/*", "bad/../*"):
         with pytest.raises(InvalidRequest, match="name"):
             proxied.answer(pattern, echo)
+    with pytest.raises(InvalidRequest, match="bucket _default"):
+        proxied.chat("_default/1")
+    with pytest.raises(InvalidRequest, match="bucket _default"):
+        proxied.answer("_default/*", echo)
     for generate in (None, lambda: ["text"]):
         with pytest.raises(InvalidRequest, match="generate must"):
             proxied.answer("bad/*", generate)

@@ -2,8 +2,9 @@
 import type { CancelOptions } from "./cancel.js";
 import { answerStreamOf, bucketOf, type Question, substituteOf } from "./chat_layout.js";
 import { type AnswerContent, contentOf, isRetraction, type LoadedTurn, loadTurns, type Turn } from "./chat_turns.js";
-import { followAnswer } from "./chat_updates.js";
+import { awaitDeletion, followAnswer, untilDeleted } from "./chat_updates.js";
 import { hasCode, requirePositive } from "./error.js";
+import { MISSING } from "./feed.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { History, HistoryOptions } from "./history.js";
 import { type Ending, Lifecycle } from "./lifecycle.js";
@@ -43,10 +44,12 @@ export interface AnswerUpdate extends AnswerContent {
   next: string;
 }
 
-/** A question, an update of its answer, or neither in a heartbeat. Its JSON is the same in the Python package. */
+/** It has one field, or none in a heartbeat. Its JSON is the same in the Python package. */
 export interface ChatEvent {
   question?: Question;
   answer?: AnswerUpdate;
+  /** The chat was deleted: discard its turns and their `next`. Later events belong to a new chat of the same name. */
+  deleted?: true;
 }
 
 /** The calls of the client on which a chat is built. */
@@ -140,26 +143,36 @@ export class Chat {
 
   async *#events({ last = LAST_DEFAULT, after, signal }: ChatFollowOptions): AsyncGenerator<ChatEvent, void> {
     try {
-      for await (const { messages } of this.#client.history(this.name, { last, from: positionAt(after), signal })) {
-        for await (const loaded of loadTurns(this.#transport, this.name, messages, signal)) {
-          if (signal?.aborted) return;
-          yield* this.#eventsOfTurn(loaded, signal);
-        }
+      let from = positionAt(after);
+      while (yield* this.#eventsOfIncarnation({ last, from, signal })) {
+        yield { deleted: true };
+        from = MISSING;
       }
     } catch (error) {
       if (!signal?.aborted) throw error;
     }
   }
 
-  async *#eventsOfTurn(
-    { turn, values, offset }: LoadedTurn,
-    signal: AbortSignal | undefined,
-  ): AsyncGenerator<ChatEvent, void> {
-    const { prompt, ...answer } = turn;
-    const { id, next } = answer;
-    yield { question: { id, prompt } };
-    if (offset) yield { answer: { ...answer, discard: false } };
-    if (answer.closeReason) return;
+  /** Returns whether the chat was deleted. */
+  async *#eventsOfIncarnation(options: HistoryOptions): AsyncGenerator<ChatEvent, boolean> {
+    const { signal } = options;
+    for await (const { type, messages } of this.#client.history(this.name, options)) {
+      if (type === "deleted") return true;
+      for await (const loaded of loadTurns(this.#transport, this.name, messages, signal)) {
+        if (signal?.aborted) return false;
+        const { prompt, ...answer } = loaded.turn;
+        yield { question: { id: answer.id, prompt } };
+        if (loaded.offset || answer.closeReason) yield { answer: { ...answer, discard: false } };
+        if (answer.closeReason) continue;
+        const watch = (ended: AbortSignal) => awaitDeletion(this.#client, this.name, answer.next, ended);
+        if (yield* untilDeleted(watch, (ended) => this.#updatesOf(loaded, ended), signal)) return true;
+      }
+    }
+    return false;
+  }
+
+  async *#updatesOf({ turn, values, offset }: LoadedTurn, signal: AbortSignal): AsyncGenerator<ChatEvent, void> {
+    const { id, next } = turn;
     let attempt = values;
     for await (const update of followAnswer(this.#client, this.answerStream(id), offset, signal)) {
       const { values: added, closeReason } = update;

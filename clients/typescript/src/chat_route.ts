@@ -8,9 +8,9 @@
 // Every request can be repeated. The writes are PUT, which a browser does not send from another site without CORS.
 import { Chat, type ChatOptions } from "./chat.js";
 import { joinDeltas } from "./chat_chunks.js";
-import { problemOfId, type Question } from "./chat_layout.js";
-import { followAnswer } from "./chat_updates.js";
-import { requirePositive } from "./error.js";
+import { isQuestion, problemOfId, type Question } from "./chat_layout.js";
+import { awaitDeletion, followAnswer, untilDeleted } from "./chat_updates.js";
+import { DELETED, hasCode, requirePositive } from "./error.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { Holdfast } from "./holdfast.js";
 import type { CloseReason } from "./message.js";
@@ -43,6 +43,13 @@ export interface RouteEvent extends Partial<AnswerValues> {
 const HEARTBEAT_MS = 5000;
 /** The URL is the same for all users. `no-transform` prevents compression, which would buffer the events. */
 const NOT_CACHED = { "cache-control": "no-store, no-transform" };
+/** A page usually follows one of the last questions of its chat. */
+const RECENT_QUESTIONS = 10;
+const CHAT_DELETED: RouteEvent = {
+  values: [{ type: "error", errorText: "The chat was deleted." }],
+  discard: true,
+  closeReason: "failed",
+};
 
 /** Serves `loadChat()` and its transport. Derive `name` from the signed-in user: nothing else checks access. */
 export async function serveChat(
@@ -68,7 +75,7 @@ export async function serveChat(
   if (problem) return new Response(problem, { status: 400 });
   if (action === "answer") {
     const offset = parameters.get("offset");
-    return eventStream((ended) => updatesOf(holdfast, chat.answerStream(id), offset, ended), signal);
+    return eventStream((ended) => updatesOf(holdfast, chat, id, offset, ended), signal);
   }
   // The writes get no signal, so that they also finish if the page is closed right after a click.
   if (action === "stop") {
@@ -94,13 +101,40 @@ async function turnsOf(chat: Chat, last: number | undefined, signal: AbortSignal
 
 async function* updatesOf(
   holdfast: Holdfast,
-  stream: string,
+  chat: Chat,
+  id: string,
   offset: string | null,
   signal: AbortSignal,
 ): AsyncGenerator<RouteEvent, void> {
-  for await (const update of followAnswer(holdfast, stream, offset, signal)) {
-    yield { ...update, values: joinDeltas(update.values) };
+  async function watch(ended: AbortSignal): Promise<boolean> {
+    const next = await offsetAfter(holdfast, chat.name, id, ended);
+    // A page follows only questions that it has stored, so this one was deleted before the request.
+    return next === undefined || awaitDeletion(holdfast, chat.name, next, ended);
   }
+  async function* updates(ended: AbortSignal): AsyncGenerator<RouteEvent, void> {
+    for await (const update of followAnswer(holdfast, chat.answerStream(id), offset, ended)) {
+      yield { ...update, values: joinDeltas(update.values) };
+    }
+  }
+  if (yield* untilDeleted(watch, updates, signal)) yield CHAT_DELETED;
+}
+
+/** The offset after a question, or nothing if the chat does not have it. */
+async function offsetAfter(
+  holdfast: Holdfast,
+  chat: string,
+  id: string,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  for (const last of [RECENT_QUESTIONS, undefined]) {
+    const messages = await holdfast.read(chat, { last, signal }).catch((error: unknown) => {
+      if (!hasCode(error, ...DELETED)) throw error;
+      return [];
+    });
+    const question = messages.find(({ value }) => isQuestion(chat, value) && value.id === id);
+    if (question) return question.next;
+  }
+  return undefined;
 }
 
 function eventStream(open: (signal: AbortSignal) => AsyncGenerator<RouteEvent, void>, signal: AbortSignal): Response {

@@ -2,7 +2,7 @@
 import { asDelta } from "./chat_chunks.js";
 import { answerStreamOf, isQuestion, type Question, substituteOf } from "./chat_layout.js";
 import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
-import type { CloseReason, Message } from "./message.js";
+import { type CloseReason, isBeginning, type Message } from "./message.js";
 import { query } from "./paths.js";
 import type { Transport } from "./transport.js";
 import { backoffMs, sleep, throwIfAborted } from "./waiting.js";
@@ -27,7 +27,7 @@ export interface LoadedTurn {
   turn: Turn;
   /** The answer as it is stored. A turn lacks the order of strings and parts. */
   values: unknown[];
-  /** The offset at which the answer continues, unless its stream is missing. */
+  /** The offset at which the answer continues, unless its stream is missing or trimmed. */
   offset?: string;
 }
 
@@ -35,11 +35,13 @@ interface Answer {
   chunks: unknown[][];
   offset?: string;
   closeReason?: CloseReason;
+  isTrimmed?: boolean;
 }
 
 /** An item of `POST /v1/follow`, without envelopes. */
 interface PlainItem {
   stream: string;
+  offset: string;
   streamNextOffset: string;
   data?: string | unknown[];
   upToDate?: boolean;
@@ -122,11 +124,16 @@ async function loadAnswers(
         continue;
       }
       const answer = answers.get(stream)!;
+      answer.isTrimmed ||= error === "offset_trimmed" || (!answer.offset && !isBeginning(item.offset));
       answer.chunks.push(typeof data === "string" ? [data] : data);
       answer.offset = item.streamNextOffset;
       if (item.streamClosed) answer.closeReason = item.closeReason ?? "complete";
     }
     unread = [...behind];
+  }
+  for (const [stream, { isTrimmed, closeReason }] of answers) {
+    // The rest of an answer can say the opposite of the whole.
+    if (isTrimmed) answers.set(stream, { chunks: [], closeReason: closeReason && "failed" });
   }
   return answers;
 }

@@ -1,7 +1,9 @@
-// Follows one answer of a chat until it has an ending, in its own stream or in its substitute.
+// Follows one answer of a chat until it has an ending, in its own stream or in its substitute, or the chat is
+// deleted.
 import { substituteOf } from "./chat_layout.js";
+import { MISSING } from "./feed.js";
 import type { History, HistoryOptions } from "./history.js";
-import type { CloseReason } from "./message.js";
+import { type CloseReason, isBeginning } from "./message.js";
 import { onAbort, sleep } from "./waiting.js";
 
 export interface StoredUpdate {
@@ -18,6 +20,7 @@ interface Client {
   history(stream: string, options: HistoryOptions): History;
 }
 
+/** An answer that has lost output to a trim has no values, and ends as `failed`. */
 export async function* followAnswer(
   client: Client,
   answer: string,
@@ -32,14 +35,23 @@ export async function* followAnswer(
   void substituted.catch(() => {}).then(() => ended.abort());
   try {
     const history = client.history(answer, { from: offset ? { next: offset } : undefined, signal: ended.signal });
+    let isAtStart = !offset || offset === MISSING.next;
+    let isTrimmed = false;
     for await (const { type, messages, closeReason } of history) {
+      const next = history.position!.next;
+      // `history()` takes what retention has left for the beginning.
+      const startsLate = isAtStart && !isBeginning(messages[0]?.offset ?? next);
+      isAtStart = type === "deleted";
+      isTrimmed = type !== "deleted" && (isTrimmed || startsLate || type === "trimmed");
       if (closeReason) {
         // Streams have no common order, so the close must wait until the substitute is ruled out.
         await Promise.race([substituted, sleep(Infinity, ruledOut.signal)]);
         if (!ruledOut.signal.aborted) break;
       }
       const values = messages.map(({ value }) => value);
-      yield { values, discard: type === "deleted", closeReason, offset: history.position?.next };
+      // Without an offset, a reader that resumes finds the trim again.
+      if (isTrimmed) yield { values: [], discard: true, closeReason: closeReason && "failed" };
+      else yield { values, discard: type === "deleted", closeReason, offset: next };
       if (closeReason) return;
     }
     const closeReason = await substituted;
@@ -50,6 +62,41 @@ export async function* followAnswer(
     ended.abort();
     ruledOut.abort();
   }
+}
+
+/**
+ * Yields the items of a generator, but aborts it if `watch` finds its chat deleted: the answer that it waits for may
+ * then never end. Returns whether that is the case.
+ */
+export async function* untilDeleted<T>(
+  watch: (signal: AbortSignal) => Promise<boolean>,
+  open: (signal: AbortSignal) => AsyncGenerator<T, void>,
+  signal: AbortSignal | undefined,
+): AsyncGenerator<T, boolean> {
+  const ended = new AbortController();
+  const end = () => ended.abort();
+  const unlink = onAbort(signal, end);
+  const deleted = watch(ended.signal).catch((error: unknown) => {
+    if (!ended.signal.aborted) throw error;
+    return false;
+  });
+  // Its error is awaited after the loop.
+  deleted.then((isDeleted) => isDeleted && end(), end);
+  try {
+    yield* open(ended.signal);
+  } finally {
+    unlink();
+    end();
+  }
+  return deleted;
+}
+
+/** Waits for the deletion of the chat that has this offset. Returns false after an abort, or if the chat is closed. */
+export async function awaitDeletion(client: Client, chat: string, next: string, signal: AbortSignal): Promise<boolean> {
+  for await (const { type } of client.history(chat, { from: { next }, signal })) {
+    if (type === "deleted") return true;
+  }
+  return false;
 }
 
 /** Returns nothing after an abort. `onAbsent` is called whenever the substitute is found to have no ending. */

@@ -10,7 +10,7 @@ from ._chat_layout import answer_stream_of, bucket_of, substitute_of
 from ._chat_turns import LoadedTurn, Turn, content_of, is_retraction, load_turns
 from ._errors import Conflict, HoldfastError, NotFound, require
 from ._loops import AsyncHistory, read_all
-from ._positions import Position
+from ._positions import BEGINNING, Position
 from ._reader import Reader
 from ._reschedule import reschedule
 from ._seq import JobAddress
@@ -20,7 +20,7 @@ from ._wire import JSON, Message, present
 from ._writes import Ending, Target
 
 ChatEvent = dict[str, Any]
-"""Has `question`, `answer`, or neither in a heartbeat. It is meant for a page, so its JSON is that of TypeScript."""
+"""Has `question`, `answer`, `deleted`, or nothing in a heartbeat. It is for a page, so its JSON is TypeScript's."""
 
 LAST = 50
 
@@ -90,10 +90,28 @@ class AsyncChat:
 
         `after` is the `next` of a turn, and overrides `last`. An empty event follows `heartbeat` seconds of silence.
         """
-        async with self._history(self.name, last=last, position=_position_at(after), heartbeat=heartbeat) as questions:
+        position = _position_at(after)
+        while True:
+            async with aclosing(self._follow_incarnation(last, position, heartbeat)) as events:
+                async for event in events:
+                    is_deleted = "deleted" in event
+                    yield event
+                    if is_deleted:
+                        break
+                else:
+                    return
+            position = {"next": BEGINNING}
+
+    async def _follow_incarnation(
+        self, last: int, position: Position | None, heartbeat: float | None
+    ) -> AsyncGenerator[ChatEvent, None]:
+        """The caller must stop at the event `deleted`."""
+        async with self._history(self.name, last=last, position=position, heartbeat=heartbeat) as questions:
             async for update in questions:
                 if update.type == "heartbeat":
                     yield {}
+                elif update.type == "deleted":
+                    yield {"deleted": True}
                 turns = await self._load(update.messages)
                 for loaded in turns:
                     async with aclosing(self._follow_turn(loaded, heartbeat)) as events:
@@ -103,35 +121,42 @@ class AsyncChat:
     async def _follow_turn(self, loaded: LoadedTurn, heartbeat: float | None) -> AsyncGenerator[ChatEvent, None]:
         turn = loaded.turn
         yield {"question": {"id": turn.id, "prompt": turn.prompt}}
-        if loaded.offset:
+        if loaded.offset or turn.close_reason:
             yield _answer_event(turn, turn.text, turn.parts, turn.close_reason, discard=False)
         if turn.close_reason:
             return
         stream = self.answer_stream(turn.id)
-        attempt = list(loaded.values)
         async with self._history(stream, position=_position_at(loaded.offset), heartbeat=heartbeat) as answer:
-            # Unlike one `follow()` of both streams, two calls of `history()` share the client's connections.
+            # Unlike one `follow()` of all three streams, calls of `history()` share the client's connections.
             substituted = asyncio.create_task(self._await_substitute(stream))
-            substituted.add_done_callback(lambda _: answer.close())
+            deleted = asyncio.create_task(self._await_deletion(turn.next))
+            for task in (substituted, deleted):
+                task.add_done_callback(lambda _: answer.close())
             try:
-                async for update in answer:
-                    if update.type == "deleted":
-                        attempt.clear()
-                    attempt += update.values
-                    # An event cannot remove a part of the text, so it repeats what remains.
-                    discard = update.type == "deleted" or any(map(is_retraction, update.values))
-                    if update.type == "heartbeat":
-                        yield {}
-                    elif update.messages or discard or update.closed:
-                        text, parts = content_of(attempt if discard else update.values)
-                        yield _answer_event(turn, text, parts, update.close_reason, discard=discard)
-                    if update.closed:
-                        return
-                if close_reason := await substituted:
+                async with aclosing(_events_of_answer(loaded, answer)) as events:
+                    async for event in events:
+                        has_ended = "closeReason" in event.get("answer", {})
+                        yield event
+                        if has_ended:
+                            return
+                if deleted.done():
+                    deleted.result()
+                    yield {"deleted": True}
+                elif close_reason := await substituted:
                     # Whatever the answer's stream holds is not an answer.
                     yield _answer_event(turn, "", [], close_reason, discard=True)
             finally:
                 substituted.cancel()
+                deleted.cancel()
+
+    async def _await_deletion(self, offset: str) -> None:
+        """Waits for the deletion of the chat that has this offset, after which an answer may never end."""
+        async with self._history(self.name, position={"next": offset}) as questions:
+            async for update in questions:
+                if update.type == "deleted":
+                    return
+        # The chat is closed, and its answers continue.
+        await asyncio.Event().wait()
 
     async def _await_substitute(self, answer: str) -> str | None:
         async with self._history(substitute_of(answer)) as substitute:
@@ -143,6 +168,27 @@ class AsyncChat:
     @operation
     async def _load(self, messages: list[Message]) -> list[LoadedTurn]:
         return await load_turns(self._transport, self.name, messages)
+
+
+async def _events_of_answer(loaded: LoadedTurn, answer: AsyncHistory) -> AsyncGenerator[ChatEvent, None]:
+    """An answer that has lost output to a trim has no content, and ends as `failed`."""
+    attempt = list(loaded.values)
+    is_trimmed = False
+    async for update in answer:
+        if update.type == "deleted":
+            attempt.clear()
+            is_trimmed = False
+        is_trimmed |= update.type == "trimmed"
+        attempt += update.values
+        # An event cannot remove a part of the text, so it repeats what remains.
+        discard = update.type == "deleted" or any(map(is_retraction, update.values))
+        if update.type == "heartbeat":
+            yield {}
+        elif is_trimmed:
+            yield _answer_event(loaded.turn, "", [], "failed" if update.closed else None, discard=True)
+        elif update.messages or discard or update.closed:
+            text, parts = content_of(attempt if discard else update.values)
+            yield _answer_event(loaded.turn, text, parts, update.close_reason, discard=discard)
 
 
 def _position_at(offset: str | None) -> Position | None:

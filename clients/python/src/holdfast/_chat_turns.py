@@ -9,7 +9,7 @@ from ._chat_layout import answer_stream_of, is_question, substitute_of
 from ._errors import UNEXPECTED_RESPONSE, Unavailable
 from ._positions import UNAVAILABLE, Item
 from ._transport import Transport
-from ._wire import QUALIFIED, Message
+from ._wire import QUALIFIED, Message, byte_offset
 
 # Each has two streams, which stay below the default of `http.follow_streams`.
 _MAX_QUESTIONS = 100
@@ -37,7 +37,7 @@ class LoadedTurn:
     values: list[Any]
     """The answer as it is stored. A turn lacks the order of strings and parts."""
     offset: str | None
-    """The offset at which the answer continues, unless its stream is missing."""
+    """The offset at which the answer continues, unless its stream is missing or trimmed."""
 
 
 @dataclass
@@ -45,6 +45,7 @@ class _Answer:
     chunks: list[Any] = field(default_factory=list)
     offset: str | None = None
     close_reason: str | None = None
+    is_trimmed: bool = False
 
 
 def content_of(chunks: list[Any]) -> tuple[str, list[Any]]:
@@ -115,11 +116,17 @@ async def _load_answers(transport: Transport, streams: list[str]) -> dict[str, _
                 answers[stream] = _Answer()
                 continue
             answer = answers[stream]
+            starts_late = not answer.offset and byte_offset(item["offset"]) > 0
+            answer.is_trimmed |= starts_late or error == "offset_trimmed"
             data = item.get("data", [])
             answer.chunks += [data] if isinstance(data, str) else data
             answer.offset = item["streamNextOffset"]
             if item.get("streamClosed"):
                 answer.close_reason = item.get("closeReason", "complete")
+    for stream, answer in answers.items():
+        # The rest of an answer can say the opposite of the whole.
+        if answer.is_trimmed:
+            answers[stream] = _Answer(close_reason=answer.close_reason and "failed")
     return answers
 
 
