@@ -246,7 +246,7 @@ class Command:
 
     @property
     def chat(self) -> Any:
-        return self.client.chat(self.fields["stream"], subscription=self.fields["subscription"])
+        return self.client.chat(self.fields["stream"], subscription=self.fields.get("subscription"))
 
     async def answer(self, fields: dict[str, Any]) -> None:
         def blocking(messages: object, question: QuestionContext) -> Iterator[str]:

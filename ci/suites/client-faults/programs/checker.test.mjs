@@ -65,6 +65,9 @@ function addChat(h) {
   h.calls.ask = call("question", "chat", 1, { question: "q1" });
   h.calls.turns = call("turns", "chat", 10, { result: [turns()[0], { id: "q1", text: "", outcome: null }] });
   h.calls.chatStop = call("stop", "chat", 20, { question: "q1" });
+  const trimmed = () => ({ id: "trimmed", text: "", outcome: "failed" });
+  h.calls.lossyTurns = call("turns", "lossy", 10, { result: [trimmed()] });
+  h.losses = [trimmed(), "deleted", { id: "new", text: "whole", outcome: "complete" }];
   h.chat = { models, followed: [turns()], turns: turns() };
   return h.chat;
 }
@@ -222,6 +225,11 @@ const DEFECTS = {
     "a reader that skips a turn": (h) => addChat(h).followed[0].shift(),
     "a read that misses a question": (h) => addChat(h) && h.calls.turns.result.pop(),
     "a read of an incomplete answer": (h) => addChat(h) && (h.calls.turns.result[0].text = "a"),
+  },
+  "chat-losses": {
+    "a trimmed answer that is followed as complete": (h) => addChat(h) && (h.losses[0].outcome = "complete"),
+    "a read of the rest of an answer": (h) => addChat(h) && (h.calls.lossyTurns.result[0].text = "delete it."),
+    "a deletion that is not reported": (h) => addChat(h) && h.losses.splice(1, 1),
   },
 };
 

@@ -6,6 +6,7 @@ import { Chat } from "./chat.mjs";
 import { Client } from "./client.mjs";
 import { CLIENTS } from "./generator.mjs";
 import { runLoop } from "./loop.mjs";
+import { Losses } from "./losses.mjs";
 import { Pools } from "./pools.mjs";
 import { Question } from "./question.mjs";
 import { Room } from "./room.mjs";
@@ -71,7 +72,8 @@ export class Execution {
       await Promise.all([all(questions, (question) => question.finish()), all(program.rooms, (room) => cluster.close(this.path(room)))]);
     };
     const chat = program.chat && new Chat(this, program.chat);
-    await Promise.all([runSteps(true), runSteps(false).then(closeStreams), chat?.run()]);
+    const losses = program.chat && new Losses(this, program.chat.losses);
+    await Promise.all([runSteps(true), runSteps(false).then(closeStreams), chat?.run(), losses?.run()]);
     // These include the workers that were spawned.
     await all(Object.values(this.clients), (client) => client.call("disconnect", {}));
     await all([...program.rooms, ...Object.keys(this.questions)], async (stream) => {

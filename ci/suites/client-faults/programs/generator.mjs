@@ -52,7 +52,8 @@ function drawChat(seed) {
   // Only the stop ends such an answer, and the later questions depend on it.
   const isStopped = ({ id }) => steps.some(({ op, question }) => op === "stop" && question === id);
   for (const question of questions.filter(isStopped)) question.fallsSilent = chance(0.7);
-  return { questions, steps, contentType: isJson ? "application/json" : "text/plain" };
+  const losses = { client: pick(CLIENTS), lastAnswer: pick(["queued", "running"]), delayMs: below(300) };
+  return { questions, steps, losses, contentType: isJson ? "application/json" : "text/plain" };
 }
 
 export function generate(seed) {

@@ -1,6 +1,7 @@
 // A chat has each question once, and its model and its readers see the turns that are stored.
 import { isDeepStrictEqual } from "node:util";
 
+import { LOSSY_CHAT } from "../losses.mjs";
 import { describe } from "./calls.mjs";
 
 export const CHAT_PROPERTIES = {
@@ -36,11 +37,22 @@ export const CHAT_PROPERTIES = {
     for (const turns of chat?.followed ?? []) {
       if (!isDeepStrictEqual(turns, chat.turns)) yield `a reader has assembled ${JSON.stringify(turns)}`;
     }
-    for (const call of calls.filter(({ op, error }) => op === "turns" && !error)) {
+    for (const call of calls.filter(({ op, stream, error }) => op === "turns" && stream !== LOSSY_CHAT && !error)) {
       const isStored = (turn, index) => (turn.outcome ? isDeepStrictEqual(turn, chat.turns[index]) : turn.id === chat.turns[index]?.id);
       const asked = calls.filter(({ op, error, endedAt }) => op === "question" && !error && endedAt < call.beganAt);
       const hasAll = asked.every(({ question }) => call.result.some(({ id }) => id === question));
       if (!call.result.every(isStored) || !hasAll) yield `${describe(call)} has returned ${JSON.stringify(call.result)}`;
+    }
+  },
+
+  /** No reader takes a trimmed answer for a whole one, or misses the deletion of its chat. */
+  *"chat-losses"({ calls, losses }) {
+    if (!losses) return;
+    const trimmed = { id: "trimmed", text: "", outcome: "failed" };
+    const expected = [trimmed, "deleted", { id: "new", text: "whole", outcome: "complete" }];
+    if (!isDeepStrictEqual(losses, expected)) yield `a reader has seen ${JSON.stringify(losses)}`;
+    for (const call of calls.filter(({ op, stream, error }) => op === "turns" && stream === LOSSY_CHAT && !error)) {
+      if (!isDeepStrictEqual(call.result[0], trimmed)) yield `${describe(call)} has returned ${JSON.stringify(call.result)}`;
     }
   },
 };
