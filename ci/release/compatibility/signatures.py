@@ -10,11 +10,12 @@ import griffe  # type: ignore[import-not-found]  # Only ci/release/compatibility
 
 PACKAGES = {"holdfast": "clients/python/src", "holdfast_server": "packaging/python"}
 
-# Changes of parameters that no caller can notice, by function and parameter.
+# Changes of parameters that change no result, by function and parameter.
 EXEMPT = {
     ("AsyncHoldfast.respond", "idle_timeout"): "the default is still 60, except with the new parameter `job`",
     ("AsyncHoldfast.work", "turn"): "the default is a constant with the same value",
     ("AsyncHoldfast.handle_webhook", "turn"): "the default is still 2, except with an older server",
+    ("Client.__init__", "batch_interval"): "by default, an append is sent sooner; a number means what it did",
     ("Job.__init__", "cancelled"): "the default is still a new event",
     ("Receipt.__init__", "batch"): "only the package has the arguments",
     ("Receipt.__init__", "pipeline"): "only the package has the arguments",

@@ -1,4 +1,6 @@
-"""Upgrades three nodes of an earlier release under load, as docs/operations/upgrading.md describes, and restores their backups.
+"""Upgrades three nodes of an earlier release under load, as docs/operations/upgrading.md describes.
+
+It also restores their backups and imports their archive. If the log format stays the same, it downgrades them again.
 
     upgrade.py OLD NEW DIRECTORY
 
@@ -300,11 +302,49 @@ def check_restore(cluster: Cluster, lengths: Mapping[str, range], absent: str, *
     print(f"restore {' '.join(arguments)}: {len(lengths)} streams are complete", flush=True)
 
 
+def check_import(cluster: Cluster, archive: Path, lengths: Mapping[str, range]) -> None:
+    with cluster.running():
+        cluster.command("import", str(archive))
+        for path, expected in lengths.items():
+            count = cluster.count(0, path)
+            assert count in expected, f"{path} has {count} messages instead of {expected}"
+    print(f"import {archive.name}: {len(lengths)} streams are complete", flush=True)
+
+
+def export(cluster: Cluster, load: Load, archive: Path) -> dict[str, range]:
+    """Exports with the installed binary, and returns the possible lengths of each stream in the archive."""
+    before = dict(load.acknowledged)
+    cluster.command("export", str(archive))
+    # One append may be in flight.
+    return {path: range(before[path], count + 2) for path, count in load.acknowledged.items()}
+
+
+def restart_with(cluster: Cluster, load: Load, binary: Path) -> None:
+    cluster.install(binary)
+    cluster.command("cluster", "restart", "--wait", "--to", version(binary))
+    assert cluster.versions() == [version(binary)] * 3
+    load.progress(f"after a restart with {version(binary)}")
+
+
+def version(binary: Path) -> str:
+    return run(binary, "version").split()[1]
+
+
+def newest_log_format(cluster: Cluster) -> int:
+    """That of a new cluster."""
+    with cluster.running():
+        cluster.create("/v1/stream/any")
+        [log_format] = cluster.log_formats()
+    return log_format
+
+
 def check_upgrade(old: Path, new: Path, directory: Path, s3: str) -> None:
-    before, after = (run(binary, "version").split()[1] for binary in (old, new))
+    before, after = version(old), version(new)
     assert before != after, f"both servers have the version {after}"
     deleted, created = "/v1/stream/deleted-after-the-upgrade", "/v1/stream/created-after-the-upgrade"
     one = range(1, 2)
+    newest = newest_log_format(Cluster(directory / "new", new, s3, "new", 1))
+    old_archive, new_archive = directory / f"{before}.tar", directory / f"{after}.tar"
     cluster = Cluster(directory / "original", old, s3, "original", 3)
     load = Load(cluster)
     with cluster.running():
@@ -314,7 +354,10 @@ def check_upgrade(old: Path, new: Path, directory: Path, s3: str) -> None:
             load.progress(f"with {before}")
             earlier, [log_format] = Moment.now(load), cluster.log_formats()
             earlier.lengths[deleted] = one
+            assert newest - log_format in (0, 1), f"more than one log format follows {log_format}"
             load.progress("before the upgrade")
+            exported = export(cluster, load, old_archive) | {deleted: one}
+            check_import(Cluster(directory / "imported", new, s3, "imported", 1), old_archive, exported)
 
             # Only old nodes have written this backup. They go on while it is cloned.
             backed_up = {path: range(count, sys.maxsize) for path, count in load.acknowledged.items()}
@@ -328,13 +371,17 @@ def check_upgrade(old: Path, new: Path, directory: Path, s3: str) -> None:
             assert cluster.versions() == [after, before, before]
             load.progress("with both versions")
             assert cluster.log_formats() == {log_format}
-            cluster.command("cluster", "restart", "--wait", "--to", after)
-            assert cluster.versions() == [after] * 3
-            until("the log format is the next one", lambda: cluster.log_formats() == {log_format + 1})
+            restart_with(cluster, load, new)
+            until("the log format is the newest", lambda: cluster.log_formats() == {newest})
             assert cluster.send(0, "DELETE", deleted).status == 204
             cluster.create(created)
             cluster.append(0, created, 0)
             load.progress(f"with {after}")
+            if newest == log_format:
+                exported = export(cluster, load, new_archive) | {created: one}
+                check_import(Cluster(directory / "imported-by-old", old, s3, "imported-by-old", 1), new_archive, exported)
+                restart_with(cluster, load, old)
+                restart_with(cluster, load, new)
         for node, (path, count) in itertools.product(range(3), load.acknowledged.items()):
             assert cluster.count(node, path) == count, f"{path} differs from its {count} acknowledged appends"
         cluster.wait_until_healthy()
