@@ -121,11 +121,13 @@ impl Groups {
         let (disk, groups) = (self.shared.disk.clone(), self.ids());
         let listing = rt::offload(async move {
             let mut found = Vec::new();
-            let cache = (backend == ColdBackend::None).then_some(DISK_CACHE_FOLDER);
-            for folder in [quarantine::FOLDER].into_iter().chain(cache) {
-                if !disk.list(folder).await?.is_empty() {
-                    found.push(folder.to_owned());
-                }
+            // Folders count too: a recovery keeps no file directly in it. The replaced index is reported by itself.
+            let mut kept = disk.entries(quarantine::FOLDER).await?.into_iter();
+            if kept.any(|name| format!("{}/{name}", quarantine::FOLDER) != quarantine::REPLACED_INDEX) {
+                found.push(quarantine::FOLDER.to_owned());
+            }
+            if backend == ColdBackend::None && !disk.list(DISK_CACHE_FOLDER).await?.is_empty() {
+                found.push(DISK_CACHE_FOLDER.to_owned());
             }
             let mut stores: Vec<String> = retired_directories().collect();
             stores.extend((backend != ColdBackend::Local).then(|| LOCAL_COLD.to_owned()));
