@@ -505,6 +505,9 @@ pub struct Acknowledged {
 pub struct ClusterScrub {
     /// The nodes, by ascending id.
     pub nodes: Vec<NodeScrub>,
+    /// Whether a scrub that the responding node starts can include cold data and the backup. Before 0.6.0, it cannot.
+    #[serde(default)]
+    pub supports_objects: bool,
 }
 
 /// The last requested scrub of a node.

@@ -14,6 +14,10 @@ const POLLS_WHILE_UNREACHABLE: u32 = 10;
 /// A scrub that ends within so many polls prints only its result.
 const QUIET_POLLS: u32 = 2;
 
+/// No failure, because scripts for 0.5.0 must keep working during an upgrade.
+const WITHOUT_OBJECTS: &str =
+    "cold data and the backup are not verified, because the node of `--url` runs a version before 0.6.0";
+
 pub(super) async fn run(server: &Server, skip_s3: bool, io: &mut IoStreams) -> Result<(), Failure> {
     let route = format!("{}?s3={}", url(server, "scrub")?, !skip_s3);
     let response = server.call(Request::post(route), "").await;
@@ -21,6 +25,9 @@ pub(super) async fn run(server: &Server, skip_s3: bool, io: &mut IoStreams) -> R
         .map_err(|failure| failure.of_new_route("scrubbing"))?
         .into_body();
     let mut scrub: ClusterScrub = parse(&body)?;
+    if !scrub.supports_objects && !skip_s3 && !server.json {
+        io.warn(WITHOUT_OBJECTS);
+    }
     let running = scrub.nodes.iter().filter(|node| node.state == ScrubState::Running);
     let started: Vec<_> = running.map(|node| node.node).collect();
     let (mut polls_while_unreachable, mut shown) = (0, String::new());

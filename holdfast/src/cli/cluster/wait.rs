@@ -13,6 +13,7 @@ use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 /// Follows the node in a problem, and precedes the error of the object store.
 const STORE_PROBLEM: &str = " cannot use the object store";
+const CLOCK_PROBLEM: &str = " has a clock that is ";
 
 /// The operations of a [`ClusterReport`] as the server sent them, for `--json`.
 #[derive(Deserialize)]
@@ -121,10 +122,12 @@ fn with_causes(line: String, report: &ClusterReport) -> String {
     // These restate the operation, or concern background work, for which it does not wait.
     let is_cause = |problem: &String| !problem.starts_with("the ") && !problem.starts_with("operation ");
     let problems = report.explained_problems().into_iter().filter(is_cause);
-    // A rolling restart proceeds without the object store. It may be what installs new credentials.
+    // A rolling restart proceeds with a wrong clock, and without the object store. It may be what installs new
+    // credentials.
     let mut operations = report.operations.values();
     let is_restart = operations.any(|it| it.action == Action::Restart && it.state == OperationState::Running);
-    let problems = problems.filter(|problem| !(is_restart && problem.contains(STORE_PROBLEM)));
+    let spares_restart = |problem: &String| problem.contains(STORE_PROBLEM) || problem.contains(CLOCK_PROBLEM);
+    let problems = problems.filter(|problem| !(is_restart && spares_restart(problem)));
     // The lag and the ids of failed requests change with every poll, and each change would print a line.
     let problems = problems.map(|problem| match problem.split_once(STORE_PROBLEM) {
         Some((node, _)) => format!("{node}{STORE_PROBLEM} (see `holdfast cluster status`)"),
@@ -194,6 +197,16 @@ mod tests {
              node 3 is unreachable: connection refused"
         );
         assert_eq!(with_causes("0 done".into(), &ClusterReport::default()), "0 done");
+    }
+
+    #[test]
+    fn a_restart_does_not_wait_for_a_wrong_clock() {
+        let report = json!({
+            "problems": ["node 2 has a clock that is 20s ahead of the majority"],
+            "operations": { "4": { "do": "restart", "state": "running", "began_ms": 0, "changed_ms": 0 } },
+        });
+        let report: ClusterReport = serde_json::from_slice(report.to_string().as_bytes()).unwrap();
+        assert_eq!(with_causes("0 done".into(), &report), "0 done");
     }
 
     #[test]

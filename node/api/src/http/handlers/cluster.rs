@@ -64,7 +64,11 @@ pub(super) async fn cluster(
             } else {
                 StatusCode::OK
             };
-            return Ok(response::json(status, &json!(ClusterScrub { nodes })));
+            let scrub = ClusterScrub {
+                nodes,
+                supports_objects: true,
+            };
+            return Ok(response::json(status, &json!(scrub)));
         }
         ClusterPath::SetState(number, state) => {
             operations.set_state(number, state).await.map_err(refused)?;
