@@ -8,9 +8,10 @@ use std::{
 use clap::Args;
 use net::{clock::SystemClock, rng::RngSource, rt};
 use node::{
+    cluster::{IDENTITY, quarantine::FOLDER},
     config::{ColdBackend, Config},
     ids::GroupId,
-    recovery::{self, Action, Directory, RecoveryError, Report, Request, Site},
+    recovery::{self, Directory, RecoveryError, Report, Request, Site},
 };
 use storage::{index::Index, local::LocalDisk};
 
@@ -75,10 +76,16 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     if args.confirm.dry_run {
         return print("Dry run: nothing was changed.");
     }
-    if report.action == Action::RepairFiles {
+    if report.action.keeps_member() {
         return print(format_args!(
             "Start node {} with the same settings (`holdfast serve`). If its cluster has permanently lost its quorum, run this \
              command again instead.",
+            report.node
+        ));
+    }
+    if report.fenced.is_empty() {
+        return print(format_args!(
+            "Start node {} with the same settings (`holdfast serve`) to complete the recovery.",
             report.node
         ));
     }
@@ -125,8 +132,11 @@ fn open_other(path: &Path) -> Result<Directory, Failure> {
 
 async fn prepare(config: &Config, request: Request, confirm: ConfirmArgs) -> Result<Report, Failure> {
     let directory = Path::new(&config.server.data_dir);
-    // Opening it would create it.
-    if !exists(directory) {
+    // Opening it would create it, and its lock file.
+    if !["journal", "index", IDENTITY, FOLDER]
+        .iter()
+        .any(|part| exists(&directory.join(part)))
+    {
         return Err(Failure::refused(RecoveryError::NoData));
     }
     // It locks the directory, so the node must be stopped.

@@ -7,6 +7,7 @@ use net::rt;
 use node::{
     cluster::IDENTITY,
     config::{S3, S3Addressing, S3Encryption},
+    replication::LAST_BUCKET,
 };
 use storage::{cold::ColdStore, disk::Disk};
 use storage_s3::{Encryption, FailureCause, S3ColdStore, S3Options};
@@ -18,9 +19,6 @@ use crate::{
 
 /// How long a probe of the store may take when the node can start without it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The file in the data directory that names the last S3 bucket that the node started with after a successful probe.
-const LAST_BUCKET: &str = "s3-bucket";
 
 /// What a data directory tells about the configured S3 bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

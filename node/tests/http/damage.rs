@@ -22,6 +22,7 @@ use node::{
     config::{ColdBackend, Config, GROUPS_DEFAULT},
     ids::GroupId,
     recovery::{self, Action, Examined, Report, Site},
+    replication::LAST_BUCKET,
     stream::{Offset, StreamName, group_of},
 };
 use node_testkit::time::until;
@@ -49,7 +50,7 @@ struct Aged {
 }
 
 fn aged() -> Aged {
-    run(Box::pin(age()))
+    run(Box::pin(age(config())))
 }
 
 /// Runs in virtual time, of which only a hang takes so much.
@@ -76,14 +77,23 @@ fn config() -> Config {
     config
 }
 
+/// The latest writes are only in the journal.
+fn config_with_backup() -> Config {
+    let mut config = config();
+    use_bucket(&mut config);
+    config.cold.record_every = Duration::from_secs(1);
+    config
+}
+
 fn at(offset: usize) -> String {
     format!("{offset:020}")
 }
 
 /// Streams that are tiered, hot, trimmed, forked and deleted, in a journal of several segments whose logs are purged.
-async fn age() -> Aged {
+async fn age(config: Config) -> Aged {
     let directory = Directory::of(&Image::default()).await;
-    let server = Server::start(config(), directory.environment()).await;
+    let server = Server::start(config, directory.environment()).await;
+    until_status(&server, "/readyz/cluster", 200).await;
     let (mut streams, mut rng) = (
         BTreeMap::<String, Content>::new(),
         RngSource::from_seed(0).stream("data"),
@@ -208,8 +218,12 @@ fn damage_index(image: &mut Image, damage: Damage, rng: &mut RngStream) -> usize
 
 /// Starts the node as often as it asks for that.
 async fn start(directory: &Directory) -> Result<Node, String> {
+    start_with(&config(), directory).await
+}
+
+async fn start_with(config: &Config, directory: &Directory) -> Result<Node, String> {
     loop {
-        match Node::start(config(), directory.environment()).await {
+        match Node::start(config.clone(), directory.environment()).await {
             Err(error) if error.restart_reason().is_some() => {}
             started => return started.map_err(|error| error.to_string()),
         }
@@ -421,6 +435,96 @@ fn damage_to_the_spare_segment_needs_no_recovery() {
 #[test]
 fn damage_to_the_index() {
     assert!(damage_each(|_, _| "index".to_owned()).contains(&Action::Rebuild));
+}
+
+/// The image without an index, and with each kind of damage to it.
+fn damaged_indexes(image: &Image) -> Vec<Image> {
+    let damaged = [Damage::Flip, Damage::Cut, Damage::ReadError].map(|damage| {
+        let mut image = image.clone();
+        damage_index(
+            &mut image,
+            damage,
+            &mut RngSource::from_seed(0).stream(&format!("{damage:?}")),
+        );
+        image
+    });
+    let missing = Image {
+        rows: Vec::new(),
+        ..image.clone()
+    };
+    [missing].into_iter().chain(damaged).collect()
+}
+
+#[test]
+fn a_missing_index_is_reported_and_the_journal_is_kept() {
+    let aged = aged();
+    for image in &aged.images {
+        let image = &damaged_indexes(image)[0];
+        let action = run(Box::pin(operate(&aged, image, false, "no index")));
+        assert_eq!(action, Some(Action::Rebuild));
+    }
+}
+
+#[test]
+fn with_a_backup_a_damaged_index_costs_nothing() {
+    let config = config_with_backup();
+    let aged = run(Box::pin(age(config.clone())));
+    for (case, image) in damaged_indexes(&aged.images[0]).iter().enumerate() {
+        run(Box::pin(async {
+            let directory = Directory::of(image).await;
+            let report = recover_with(&config, &directory, recovery::Request::default()).await;
+            let report = report.unwrap_or_else(|error| panic!("case {case}: {error}"));
+            assert!(case > 0 || report.action == Action::RebuildIndex, "{report}");
+            let node = start_with(&config, &directory).await.unwrap();
+            until("the node serves", async || node.status().membership.bootstrapped).await;
+            assert_eq!(affected(&aged, &node).await, BTreeMap::new(), "case {case}: {report}");
+            node.shutdown(Duration::ZERO).await;
+        }));
+    }
+}
+
+#[test]
+fn a_node_that_has_used_a_bucket_is_not_repaired_without_it() {
+    let mut intact = run(Box::pin(age(config_with_backup()))).images[1].clone();
+    intact.files.insert(LAST_BUCKET.to_owned(), b"bucket".to_vec());
+    let (mut without_identity, mut truncated) = (intact.clone(), intact.clone());
+    without_identity.files.remove("identity");
+    let last = segments(&intact, true).pop().unwrap();
+    truncated.files.get_mut(&last).unwrap().truncate(1000);
+    for image in [without_identity, truncated] {
+        run(Box::pin(async {
+            let directory = Directory::of(&image).await;
+            let request = recovery::Request {
+                accepts_damage: true,
+                ..recovery::Request::default()
+            };
+            let error = recover(&directory, request).await.unwrap_err();
+            assert!(matches!(error, recovery::RecoveryError::BucketNotConfigured), "{error}");
+            assert!(directory.files(&["", "journal"]).await == image.files);
+        }));
+    }
+}
+
+#[test]
+fn a_directory_that_a_recovery_has_replaced_can_be_salvaged_with_the_bucket() {
+    let config = config_with_backup();
+    let aged = run(Box::pin(age(config.clone())));
+    run(Box::pin(async {
+        let (mut kept, directory) = (aged.images[1].clone(), Directory::of(&aged.images[1]).await);
+        kept.files.remove("identity");
+        let request = recovery::Request::default();
+        recover_with(&config, &directory, request).await.unwrap();
+        let environment = Directory::of(&kept).await.environment();
+        let examined = Examined {
+            config: &config,
+            disk: environment.disk,
+            index: environment.index,
+            other_files: &(),
+            cold: directory.environment().cold,
+        };
+        let history = History::of_views(examined.salvage(&mut ()).await.unwrap().0.views);
+        assert_eq!(history.streams(&|_| true).unwrap().len(), aged.streams.len());
+    }));
 }
 
 #[test]

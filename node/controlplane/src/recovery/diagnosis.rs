@@ -12,7 +12,7 @@ use node_membership::identity::{Restore, UniqueId};
 use node_policy::config::{ColdBackend, Config};
 use node_raftstore::objects::{Options, Store};
 use node_raftstore::replication::{
-    Copies, CorruptDirectory, Groups, IndexRemains, Loss, Repaired, Salvaged, StartError, StoppedNode,
+    Copies, CorruptDirectory, Groups, IndexRemains, LAST_BUCKET, Loss, Repaired, Salvaged, StartError, StoppedNode,
 };
 use storage::bad_sectors::SkippingBadSectors;
 use storage::error::is_media_error;
@@ -92,6 +92,8 @@ pub(super) struct Diagnosis {
     /// What is wrong, in words.
     pub(super) damage: Vec<String>,
     pub(super) losses: Vec<Loss>,
+    /// Whether those losses are avoided by a start, which builds a new index from the backup and the log.
+    pub(super) start_loses_less: bool,
 }
 
 impl Examined<'_> {
@@ -124,6 +126,7 @@ impl Examined<'_> {
     ) -> Result<ClusterMembership, RecoveryError> {
         let settings = MembershipSettings::of(self.config);
         if files.lacks_identity() {
+            self.require_bucket().await?;
             let (salvaged, inferred) = self.salvage_without_identity(progress).await?;
             let members: BTreeSet<_> = salvaged.views.iter().flat_map(|view| view.members().1).collect();
             // Without the id of the cluster, its other members could be neither found nor fenced.
@@ -135,6 +138,21 @@ impl Examined<'_> {
             files.infer(&settings, &InferredIdentity { member, ..inferred });
         }
         Ok(files.membership(settings)?)
+    }
+
+    /// Fails if the node has used an S3 bucket, and the settings lack it. The id of its cluster and the copies of lost
+    /// bytes are there, and a second recovery could not undo the first.
+    async fn require_bucket(&self) -> Result<(), RecoveryError> {
+        if self.config.cold.backend == ColdBackend::S3 {
+            return Ok(());
+        }
+        let disk = self.disk.clone();
+        let names = rt::offload(async move { disk.list("").await }).await;
+        let names = names.map_err(io::Error::other).flatten().map_err(StartError::from)?;
+        match names.iter().any(|name| name == LAST_BUCKET) {
+            true => Err(RecoveryError::BucketNotConfigured),
+            false => Ok(()),
+        }
     }
 
     /// Reads the replicas. `has_others`: further directories may have intact copies of corrupt records.
@@ -158,7 +176,7 @@ impl Examined<'_> {
             stopped => stopped,
         };
         let salvaged = self.salvage_as(membership, progress).await?;
-        let prevents_start = salvaged.prevents_start;
+        let (prevents_start, mut continues_backup) = (salvaged.prevents_start, false);
         if let Some((store, cluster)) = self.store().filter(|_| has_bucket).zip(membership.status().cluster) {
             store.set_cluster(cluster.0);
             let scratch = self
@@ -166,11 +184,16 @@ impl Examined<'_> {
                 .scratch(backup.clock.clone())
                 .map_err(StartError::from)?;
             let replaying = replay_latest(self.config, scratch, (&store, cluster.0), membership.groups(), progress);
-            backup.groups = Some(Box::pin(replaying).await?);
+            let (groups, ends) = Box::pin(replaying).await?;
+            backup.groups = Some(groups);
+            continues_backup = salvaged.continues(&ends);
         }
         let steps = &mut |what: &str, done, of| progress.step(what, done, of);
         let repaired = salvaged.repair(backup.after(Copies::default()), steps).await;
         let repaired = repaired.map_err(StartError::from)?;
+        // The rows that an interrupted import has discarded are no damage.
+        let is_single = !has_peers(membership) && membership.pending_recovery().is_none();
+        let gains_groups = |own: &StoppedNode| repaired.ends.keys().any(|group| !own.ends.contains_key(group));
         let damage = match stopped {
             Err(StartError::Journal(JournalError::Damaged { segment, offset, what })) => {
                 format!("the journal is corrupt in segment {segment:016x} at byte {offset}: {what}")
@@ -180,8 +203,9 @@ impl Examined<'_> {
             Err(StartError::JournalLost) => "the journal is missing or empty".to_owned(),
             Err(error) => error.to_string(),
             Ok(_) if prevents_start => "the journal has corrupt entries that a start needs".to_owned(),
-            Ok(own) if own.lacks_rows && repaired.ends.keys().any(|group| !own.ends.contains_key(group)) => {
-                "the index is outdated, or its manifest omits tables".to_owned()
+            // A member without rows takes its groups from the backup, as in 0.5.0.
+            Ok(own) if own.lacks_rows && (is_single || gains_groups(&own)) => {
+                "the index is missing or outdated, or its manifest omits tables".to_owned()
             }
             Ok(own) => {
                 // The node can run with corrupt stream data, and the intact bytes around it stay readable.
@@ -190,7 +214,9 @@ impl Examined<'_> {
                 return Ok(Diagnosis::in_place(own, losses));
             }
         };
+        self.require_bucket().await?;
         Ok(Diagnosis {
+            start_loses_less: is_single && continues_backup && !repaired.losses.is_empty(),
             own: repaired.as_stopped_node(),
             damage: vec![damage],
             losses: repaired.losses.clone(),
@@ -308,8 +334,9 @@ impl Examined<'_> {
         }
         // A bucket may be shared, so even its only cluster may be another one.
         for cluster in clusters {
-            let owner = store.owner(cluster.0).await.map_err(RestoreError::from)?;
-            if owner.is_some_and(|(generation, owner)| match restore {
+            // The directory may be one that a recovery has replaced.
+            let owners = store.owners(cluster.0).await.map_err(RestoreError::from)?;
+            if owners.into_iter().any(|(generation, owner)| match restore {
                 Some(Restore { count, origin }) => (generation, owner.data as u32) == (count, origin.0 as u32),
                 None => owner.data == data.0,
             }) {
@@ -332,8 +359,14 @@ impl Diagnosis {
             repaired: None,
             damage: Vec::new(),
             losses,
+            start_loses_less: false,
         }
     }
+}
+
+/// Whether the cluster of a directory has other members.
+pub(super) fn has_peers(membership: &ClusterMembership) -> bool {
+    (membership.bootstrap_record()).is_some_and(|record| record.members.len() > 1)
 }
 
 /// The identity of the journal of a directory.

@@ -48,6 +48,13 @@ pub enum RecoveryError {
          `s3.bucket` and `s3.prefix`, or use `holdfast restore`"
     )]
     UnknownCluster,
+    /// It would be repaired without the S3 bucket that has its cold data and its backup.
+    #[error(
+        "this node has used an S3 bucket, but the command has no `cold.backend = \"s3\"`; pass the node's settings, as with \
+         `--config FILE`. The file `s3-bucket` in the data directory names that S3 bucket; delete the file only if the \
+         S3 bucket is lost or no longer used"
+    )]
+    BucketNotConfigured,
     /// A rebuild would lose data, and nobody has agreed to it.
     #[error("{0}\nNothing was changed. To accept these losses, run the command at a terminal, or add `--yes`")]
     Unconfirmed(Box<Report>),

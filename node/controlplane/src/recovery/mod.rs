@@ -1,6 +1,6 @@
 //! Recovery of a stopped node: after damage to its data directory, or after the permanent loss of a quorum.
 //!
-//! [`prepare`] runs offline, and takes the least destructive [`Action`]. If repairing the small files is not enough,
+//! [`prepare`] runs offline, and takes the least destructive [`Action`]. If the node cannot continue as it is,
 //! the directory becomes a cluster of one node by a *forced recovery*, with a new journal and index if its own are
 //! damaged.
 //!
@@ -34,14 +34,17 @@ mod running;
 mod site;
 mod survivors;
 
+use std::io;
+
+use net::rt;
 use node_coldstorage::backup::restore::Progress;
-use node_membership::cluster::SmallFiles;
+use node_membership::cluster::{IdentityError, SmallFiles, quarantine};
 use node_membership::identity::UniqueId;
 use node_policy::config::Config;
 
 pub use bootstrap::RecoveringBootstrap;
-use diagnosis::ReplayedBackup;
 pub use diagnosis::{Examined, OtherFiles};
+use diagnosis::{ReplayedBackup, has_peers};
 pub use error::{DirectoryError, RecoveryError};
 use execution::{execute, resume_rebuild};
 use plan::Plan;
@@ -100,7 +103,7 @@ async fn recover(
     }
     let origin = UniqueId::generate();
     let keep_in = folder_of(origin);
-    let report = Report {
+    let mut report = Report {
         dry_run: request.dry_run,
         action: Action::RepairFiles,
         damage: files.damage(),
@@ -116,15 +119,26 @@ async fn recover(
         groups: Vec::new(),
         warnings: Vec::from_iter(resumed),
     };
-    let may_suffice = !report.damage.is_empty() && !files.needs_new_member() && !request.is_forced(&membership);
+    let may_stay_member = !files.needs_new_member() && !request.is_forced(&membership);
+    let may_suffice = may_stay_member && !report.damage.is_empty();
     // A node that starts gets anything else from its peers.
-    if may_suffice && record.members.len() > 1 {
+    if may_suffice && has_peers(&membership) {
         return repair_files(&files, report, &keep_in).await;
     }
     let diagnosis = examined.diagnose(&membership, !request.others.is_empty(), replayed, progress);
     let diagnosis = Box::pin(diagnosis).await?;
     drop(examined);
     if may_suffice && diagnosis.is_intact() && replayed.groups.is_none() {
+        return repair_files(&files, report, &keep_in).await;
+    }
+    if may_stay_member && diagnosis.start_loses_less {
+        report.action = Action::RebuildIndex;
+        report.kept_in.take_if(|_| report.damage.is_empty());
+        report.damage.extend(diagnosis.damage);
+        if !request.dry_run {
+            let marked = rt::offload(quarantine::mark_index(site.disk, true)).await;
+            marked.map_err(io::Error::other).flatten().map_err(IdentityError::Io)?;
+        }
         return repair_files(&files, report, &keep_in).await;
     }
     let node = LocalNode {

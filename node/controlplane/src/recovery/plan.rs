@@ -11,7 +11,7 @@ use node_raftstore::objects::{Options, Store};
 use node_raftstore::replication::{Loss, Repaired, StoppedNode};
 
 use super::bucket::{Bucket, own_generation};
-use super::diagnosis::Diagnosis;
+use super::diagnosis::{Diagnosis, has_peers};
 use super::error::RecoveryError;
 use super::report::{Action, GroupReport, Replica, Report, Source};
 use super::running::running_members;
@@ -148,14 +148,10 @@ impl Plan {
         request: &Request,
         is_forced: bool,
     ) -> Result<(), RecoveryError> {
-        let has_peers = node
-            .membership
-            .bootstrap_record()
-            .is_some_and(|it| it.members.len() > 1);
         let is_damaged = self.repaired.is_some() || node.files.needs_new_member();
         let own_groups = self.report.own_groups();
         let is_accepted = !self.others.is_empty() || own_groups.iter().all(|it| request.accepted_losses.contains(it));
-        if has_peers && is_damaged && !(is_accepted && is_forced) {
+        if has_peers(&node.membership) && is_damaged && !(is_accepted && is_forced) {
             return Err(RecoveryError::DamagedMember {
                 damage: self.report.damage.join("; "),
                 node: self.report.node,

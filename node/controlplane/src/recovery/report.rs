@@ -15,10 +15,20 @@ use serde::Serialize;
 pub enum Action {
     /// It repairs files that hold no stream data. The node continues as the same member.
     RepairFiles,
+    /// The same, and the next start builds a new index from the backup and the log.
+    RebuildIndex,
     /// It makes the node the only member, with the journal and the index that it has.
     Force,
     /// The same with a new journal and index, which have what is intact of the damaged ones.
     Rebuild,
+}
+
+impl Action {
+    /// Whether the node continues as the same member, so that clients see no restore.
+    #[must_use]
+    pub fn keeps_member(self) -> bool {
+        matches!(self, Self::RepairFiles | Self::RebuildIndex)
+    }
 }
 
 /// The report on a recovery.
@@ -187,6 +197,10 @@ impl Report {
         }
         match self.action {
             Action::RepairFiles => writeln!(f, "Repair: only these files are written again. Nothing is lost.")?,
+            Action::RebuildIndex => writeln!(
+                f,
+                "Repair: the next start builds a new index from the backup and the log. Nothing is lost."
+            )?,
             Action::Rebuild => writeln!(
                 f,
                 "Repair: a new journal and a new index get everything that is intact."
@@ -218,7 +232,7 @@ impl fmt::Display for Report {
         }
         writeln!(f, ", from node {}", self.node)?;
         self.write_diagnosis(f)?;
-        if self.action == Action::RepairFiles {
+        if self.action.keeps_member() {
             return f.write_str("The node remains the same member of its cluster.");
         }
         let mut row = |[group, source, as_of, entry, term, unconfirmed]: [&str; 6]| {

@@ -151,6 +151,20 @@ impl Store {
         Ok(Some((generation, owner?)))
     }
 
+    /// The owners of all generations of a cluster.
+    ///
+    /// # Errors
+    /// When the store fails, or a record is corrupt.
+    pub async fn owners(&self, cluster: u128) -> Result<Vec<(u64, Owner)>, StoreError> {
+        let (prefix, mut owners) = (owner_prefix(cluster), Vec::new());
+        for name in self.names(&prefix, None).await? {
+            if let Some(generation) = generation_of(&prefix, &name) {
+                owners.push((generation, self.small_file(OWNER, &name).await?));
+            }
+        }
+        Ok(owners)
+    }
+
     /// The generation of this node's cluster: how many times it was restored.
     ///
     /// # Errors

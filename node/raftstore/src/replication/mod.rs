@@ -110,7 +110,7 @@ pub use read::subscriptions::SubscriptionView;
 pub use read::tiers::{TierSizes, TieringLimits};
 pub use read::view::{GroupView, RetentionGuard};
 pub use rebuild::{BackupStates, RebuildError, Refill, rebuild_index};
-pub use recall::LOCAL_COLD;
+pub use recall::{LAST_BUCKET, LOCAL_COLD};
 pub use repair::exchange::RepairSource;
 pub use repair::losses::Losses;
 pub use repair::scrubber::{ScrubError, ScrubReport};

@@ -35,6 +35,9 @@ use crate::replication::{
 /// The directory of the local cold store.
 pub const LOCAL_COLD: &str = "cold";
 
+/// The file in the data directory that names the last S3 bucket that the node started with after a successful probe.
+pub const LAST_BUCKET: &str = "s3-bucket";
+
 /// How many earlier migrations may have left their directory behind.
 const RETIRED_MAX: u32 = 100;
 

@@ -124,7 +124,9 @@ impl Scanner<'_, '_> {
                 return match (zero_blocks >= END_BLOCKS, is_zero) {
                     (true, true) => Ok(()),
                     (true, false) => Err(corrupt(format_args!("data follows the end marker at byte {start}"))),
-                    _ if self.position == 0 => Err(io::Error::other("the archive is empty, or truncated to 0 bytes")),
+                    _ if self.position == 0 => Err(io::Error::other(
+                        "the archive is empty, or truncated before its first item",
+                    )),
                     _ if start == 0 && !resembles_archive(&block) => Err(not_an_archive()),
                     _ => Err(truncated(format_args!(
                         "it ends at byte {}; all later items are lost",

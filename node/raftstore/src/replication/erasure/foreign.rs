@@ -8,7 +8,7 @@ use storage::disk::Disk;
 
 use crate::objects::DISK_CACHE_FOLDER;
 use crate::replication::groups::Groups;
-use crate::replication::recall::{LOCAL_COLD, retired_directories};
+use crate::replication::recall::{LAST_BUCKET, LOCAL_COLD, retired_directories};
 
 /// The entries of the data directory. A file may have a successor with the suffix `.new`. `lost+found` belongs to the
 /// file system, if the directory is a mount point.
@@ -23,9 +23,9 @@ const TOP_LEVEL: &[&str] = &[
     "journal",
     "lost+found",
     "revocations",
-    "s3-bucket",
     "starts",
     DISK_CACHE_FOLDER,
+    LAST_BUCKET,
     LOCAL_COLD,
     quarantine::FOLDER,
 ];
@@ -39,7 +39,7 @@ const FOLDERS: [(&str, IsKnown); 6] = [
         let own = name.strip_suffix(".new").filter(|own| *own != "index");
         TOP_LEVEL.contains(&own.unwrap_or(name)) || retired_directories().any(|old| old == name)
     }),
-    // Its other entries belong to a quarantine, which is reported as a directory.
+    // Its other entries belong to a quarantine or a recovery, and are reported as a directory.
     (quarantine::FOLDER, |name| {
         !quarantine::REPLACED_INDEX.ends_with(&format!("/{name}"))
     }),

@@ -16,7 +16,7 @@ mod readable;
 mod repair;
 mod rewrite;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -30,8 +30,9 @@ use storage::index::{Batch, Index};
 use crate::keys::{Key, KeyRange, number};
 use crate::objects::Store;
 use crate::replication::{
-    adapter::types::Entry,
+    adapter::types::{Entry, log_id},
     error::StartError,
+    group::status::EntryId,
     holes::first_generation,
     log::{
         GroupLog,
@@ -96,6 +97,8 @@ pub struct Salvaged {
     pub losses: Vec<Loss>,
     /// Whether a start would fail on the corrupt records of the journal, even one that accepts corrupt stream data.
     pub prevents_start: bool,
+    /// Whether the journal has all its records.
+    is_journal_intact: bool,
     /// The groups that may lack more than their latest writes.
     incomplete: BTreeSet<GroupId>,
     /// The groups with unreadable rows of subscriptions.
@@ -139,6 +142,7 @@ impl Salvaged {
         let corrupt: Vec<_> = recovery.corruptions().iter().map(|found| found.extent).collect();
         let logs = recovery.finish().ok();
         let has_logs = logs.is_some();
+        salvaged.is_journal_intact = has_logs && corrupt.is_empty() && salvaged.losses.is_empty();
         let (mut logs, suspects) = (logs.unwrap_or_default(), Arc::new(Suspects::unattended()));
         for (group, (position, is_certain)) in GroupId::all(groups).zip(positions) {
             steps("logs replayed", group.0.into(), groups.into());
@@ -181,6 +185,19 @@ impl Salvaged {
         }
         steps("logs replayed", groups.into(), groups.into());
         Ok(salvaged)
+    }
+
+    /// Whether every log is whole, or continues the backup of its group, which ends with the given entry. A start then
+    /// needs nothing of the index.
+    #[must_use]
+    pub fn continues(&self, backups: &BTreeMap<GroupId, EntryId>) -> bool {
+        let continues = |GroupView { machine }: &GroupView| {
+            let first = machine.log.state().first;
+            let reaches_log =
+                |end: &EntryId| end.index + 1 >= first && machine.log.includes(log_id(end.term, end.index));
+            first == 0 || backups.get(&machine.group).is_some_and(reaches_log)
+        };
+        self.is_journal_intact && self.views.iter().all(continues)
     }
 
     /// Why the groups may lack writes although the directory is intact.
