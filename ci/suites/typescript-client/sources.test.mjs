@@ -80,6 +80,7 @@ describe("sources", TOGETHER, () => {
   it("tells a truncated step of the SDK from an application's own events", async () => {
     const [start, step, log, end] = ["start", "start-step", "log", "end-step"].map((type) => ({ type }));
     const own = [[step, log, end], [start, step, end], [step, delta("a"), end], [{ ...step, name: "build" }], [step, { line: "ok" }]];
+    own.push([{ ...step, name: "build" }, { type: "abort" }]);
     const truncated = [
       [step],
       [start, step],
@@ -92,6 +93,7 @@ describe("sources", TOGETHER, () => {
       await Promise.all([
         ...own.map(async (parts, index) => assert.equal((await respond(`own-${index}`, parts)).closeReason, "complete")),
         ...truncated.map((parts, index) => assert.rejects(respond(`truncated-${index}`, parts), /within a step/)),
+        ...[step, { ...step, request: {}, warnings: [] }].map((first, index) => assert.rejects(respond(`aborted-${index}`, [first, { type: "abort" }]), /was aborted/)),
       ]);
     }
   });

@@ -69,6 +69,8 @@ class StepWatcher {
   #hasProof = false;
   /** So far, the step is exactly what a UI message stream would have. */
   #isLikeSdk = false;
+  /** There has been a step that is recognisably the SDK's. */
+  hasStep = false;
 
   get isTruncated(): boolean {
     return this.#isInStep && (this.#hasProof || this.#isLikeSdk);
@@ -87,6 +89,7 @@ class StepWatcher {
       this.#hasProof ||= OUTPUT_START.test(type);
       this.#isLikeSdk &&= WITHIN_STEP.test(type);
     }
+    this.hasStep ||= this.isTruncated;
   }
 }
 
@@ -96,7 +99,6 @@ export class PartWatcher {
   readonly #steps = new StepWatcher();
   #failure: unknown;
   #followsStart = false;
-  #hasStep = false;
 
   observe(chunk: unknown): void {
     if (typeof chunk === "string" || chunk instanceof Uint8Array) {
@@ -117,13 +119,13 @@ export class PartWatcher {
 
   #observePart(part: Part): void {
     // The application's own events may have a `type` too. The SDK's `start` is followed by a step, or by the failure.
-    const isOfSdk = this.#hasStep || (this.#followsStart && (part.type !== "error" || part.error instanceof Error));
+    const isOfSdk =
+      this.#steps.hasStep || (this.#followsStart && (part.type !== "error" || part.error instanceof Error));
     if (part.errorText !== undefined || isOfSdk) this.#failure ??= failureOf(part);
     else if (OTHER_FAILURES.some(([type, field]) => part.type === type && field in part)) {
       this.#failure ??= incomplete(`the source has reported ${part.type}`);
     }
     this.#followsStart = part.type === "start";
-    this.#hasStep ||= part.type === "start-step";
     this.#steps.observe(part);
   }
 }
