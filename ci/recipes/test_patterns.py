@@ -150,7 +150,7 @@ def timers(recipe):
     bucket = f"{recipe.language}-timers"
     application = Process(recipe)
     # This timer fires before the subscription exists. A list must remain one job.
-    application("schedule", "early é?", [1, 2], 1)
+    application("schedule", "early é?", [1, 2], 0.5)
     until(lambda: recipe.holdfast.stream(f"{bucket}/early é?").info().closed)
     worker = Worker(recipe, "timers")
     worker.until(lambda: [1, 2] in worker.values())
