@@ -357,6 +357,16 @@ def test_the_page_forgets_a_deleted_chat(app, window):
     window.shows(("New", "Yes", "complete"))
 
 
+def test_a_question_to_a_deleted_chat_with_a_fork_is_rejected(app):
+    chat = uuid4()
+    questions = app.holdfast.stream(f"chats/ann/{chat}")
+    questions.create()
+    app.holdfast.fork(questions.name, f"{questions.name}-fork")
+    questions.delete()
+    with app.client("ann") as ann:
+        assert ann.put(f"/chats/{chat}/{uuid4()}", content="Why?").status_code == 409
+
+
 def test_the_page_loads_50_turns_in_a_few_requests(app, page):
     chat_id = uuid4()
     chat = app.holdfast.chat(f"chats/ann/{chat_id}")

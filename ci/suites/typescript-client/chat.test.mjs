@@ -7,7 +7,7 @@ import { describe, it } from "node:test";
 import { FailResponse, Holdfast, Park, RetryLater } from "@holdfast/client";
 import { serveChat, textOf } from "@holdfast/client/ai-sdk";
 
-import { append, create, during, gate, range, remove, status, subscription, TOGETHER, trim, until, urls } from "./cluster.mjs";
+import { append, close, create, during, gate, range, remove, status, subscription, TOGETHER, trim, until, urls } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
 import { cutInside, proxy, serve } from "./servers.mjs";
 
@@ -322,7 +322,7 @@ describe("chats", TOGETHER, patient(() => {
       const [{ next: after }] = await chat.read();
       const events = chat.follow({ signal: during(test) });
       await events.next();
-      const page = await served(test, chat, { answer: "a" });
+      const page = await served(test, chat, { answer: "a", stored: true });
       if (state !== "queued") await page("offset");
       await remove(chat.name);
       if (state !== "queued") await remove(chat.answerStream("a"));
@@ -333,12 +333,79 @@ describe("chats", TOGETHER, patient(() => {
         const taken = await take(reader, ({ answer }) => answer?.id === "b" && answer.closeReason);
         assert.deepEqual(taken.filter(({ answer }) => !answer), [{ deleted: true }, { question: { id: "b", prompt: "b" } }]);
       }
-      for (const next of [...(state === "ended" ? [] : [page]), await served(test, chat, { answer: "a" })]) {
+      for (const next of [...(state === "ended" ? [] : [page]), await served(test, chat, { answer: "a", stored: true })]) {
         const { values, closeReason } = await next("closeReason");
         assert.deepEqual([values[0].errorText, closeReason], ["The chat was deleted.", "failed"]);
       }
     });
   }
+
+  for (const cause of ["retention", "snapshot"]) {
+    it(`fails a trimmed question that is queued, but not one that is running: ${cause}`, async (test) => {
+      const chat = holdfast.chat(`outdated-${cause}/1`);
+      const headers = cause === "retention" ? { "stream-retention-bytes": "150" } : {};
+      const questions = holdfast.stream(chat.name, { headers });
+      await questions.create();
+      for (const id of ["running", "queued"]) await chat.ask(id, id);
+      await create(chat.answerStream("running"), ["kept"]);
+      const events = chat.follow({ signal: during(test) });
+      await events.next();
+      const early = await served(test, chat, { answer: "queued", stored: true });
+      if (cause === "snapshot") await trim(chat.name);
+      else await chat.ask("long", "x".repeat(150));
+      await until(async () => (await chat.read()).every(({ id }) => id === "long"));
+
+      const [running, late] = await Promise.all(["running", "queued"].map((answer) => served(test, chat, { answer, stored: true })));
+      for (const next of [early, late]) assert.deepEqual(await next("closeReason"), { values: [], discard: true, closeReason: "failed" });
+      await close(chat.answerStream("running"));
+      assert.equal((await running("closeReason")).closeReason, "complete");
+      const taken = await take(events, ({ answer }) => answer?.id === "queued");
+      assert.deepEqual(taken.flatMap(({ answer }) => answer?.closeReason ?? []), ["complete", "failed"]);
+    });
+  }
+
+  it("fails a question that is trimmed after the worker has read it, as its readers do", async (test) => {
+    const chat = holdfast.chat("prefetched/1");
+    await create(chat.name, ["a", "b"].map((id) => ({ id, prompt: id })));
+    const events = chat.follow({ signal: during(test) });
+    await events.next();
+    const generate = () => trim(chat.name).then(() => ["whole"]);
+    void holdfast.answer("prefetched/*", generate, { signal: during(test), onError() {} });
+    const taken = await take(events, ({ answer }) => answer?.id === "b" && answer.closeReason);
+    assert.deepEqual(taken.flatMap(({ answer }) => answer?.closeReason ?? []), ["complete", "failed"]);
+  });
+
+  it("serves an answer that is requested before its question is stored", async (test) => {
+    const chat = holdfast.chat("awaited/1");
+    const missing = gate();
+    const client = new Holdfast({ urls });
+    const history = client.history.bind(client);
+    client.history = (stream, options) => {
+      if (stream === chat.name) missing.open();
+      return history(stream, options);
+    };
+    const response = await serveChat(client, chat.name, new Request("http://localhost/?answer=a", { signal: during(test) }));
+    const text = response.text();
+    await Promise.race([missing.opened, text]);
+    await chat.ask("a", "a");
+    await holdfast.respond(chat.answerStream("a"), ["late"]);
+    assert.match(await text, /"late".*"closeReason":"complete"/s);
+  });
+
+  it("reads a deleted chat with a fork as empty, and rejects questions to it and to a closed one", async (test) => {
+    const [gone, closed] = [holdfast.chat("retired/gone"), holdfast.chat("retired/closed")];
+    for (const chat of [gone, closed]) await chat.ask("a", "a");
+    await holdfast.fork(gone.name, "retired/fork");
+    await remove(gone.name);
+    await close(closed.name);
+    assert.deepEqual(await gone.read(), []);
+    assert.deepEqual(await (await serveChat(holdfast, gone.name, new Request("http://localhost/"))).json(), []);
+    const { values } = await (await served(test, gone, { answer: "a", stored: true }))("closeReason");
+    assert.equal(values[0].errorText, "The chat was deleted.");
+    for (const { name } of [gone, closed]) {
+      assert.equal((await serveChat(holdfast, name, new Request("http://localhost/?ask=b", { method: "PUT", body: "b" }))).status, 409);
+    }
+  });
 
   it("does not answer the queued questions of a deleted chat", async (test) => {
     const chat = holdfast.chat("withdrawn/1");

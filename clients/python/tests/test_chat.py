@@ -169,6 +169,50 @@ async def test_the_deletion_of_a_chat_is_reported_and_its_successor_is_followed(
         assert [await anext(others) for _ in expected] == expected
 
 
+async def test_a_trimmed_question_fails_if_it_is_queued_but_not_if_it_is_running(client, aclient, url, name):
+    chat = asked(client, f"{name}/1", "running", "queued")
+    answer = client.stream(chat.answer_stream("running"))
+    answer.create()
+    blocking, asynchronous = chat.follow(), aclient.chat(chat.name).follow()
+    assert next(blocking) == await anext(asynchronous)
+    last = chat.read()[-1]
+    with closing(chat.follow(after=chat.read()[0].next)) as waiting:
+        next(waiting)
+        compact(url, chat.name, last.next, {})
+        assert next(waiting)["answer"]["closeReason"] == "failed"
+    answer.close()
+    with closing(blocking):
+        endings = [event.get("answer", {}).get("closeReason") for event in until_ending(blocking, "queued")]
+    assert list(filter(None, endings)) == ["complete", "failed"]
+    async with aclosing(asynchronous):
+        reasons = (reason async for event in asynchronous if (reason := event.get("answer", {}).get("closeReason")))
+        assert [await anext(reasons), await anext(reasons)] == ["complete", "failed"]
+
+
+def test_a_question_that_is_trimmed_after_the_worker_has_read_it_fails(client, url, name):
+    chat = asked(client, f"{name}/1", "a", "b")
+    end = chat.read()[-1].next
+
+    def generate(_):
+        compact(url, chat.name, end, {})
+        return ["whole"]
+
+    with closing(chat.follow()) as events:
+        next(events)
+        with answering(client, f"{name}/*", generate):
+            endings = [event.get("answer", {}).get("closeReason") for event in until_ending(events, "b")]
+    assert list(filter(None, endings)) == ["complete", "failed"]
+
+
+def test_a_deleted_chat_with_a_fork_is_empty_and_rejects_questions(client, name):
+    chat = asked(client, f"{name}/1", "a")
+    client.fork(chat.name, f"{name}/2")
+    client.stream(chat.name).delete()
+    assert chat.read() == []
+    with pytest.raises(Conflict, match="stream_gone"):
+        chat.ask("b", "b")
+
+
 def test_the_queued_questions_of_a_deleted_chat_are_not_answered(client, name):
     chat, called = asked(client, f"{name}/1", "a", "b", "c"), []
 
@@ -195,7 +239,7 @@ def test_park_fails_the_turn_and_the_chat_continues(client, name, caplog):
     chat = asked(client, f"{name}/1", "a", "b")
     with answering(client, f"{name}/*", generate):
         assert ended(chat) == [("a", "", "failed"), ("b", "u:b", "complete")]
-    assert "no credit" in caplog.text
+    assert "not retried: no credit" in caplog.text and "parked" not in caplog.text
 
 
 def test_content_type_that_the_server_rejects_fails_the_turn(client, name):

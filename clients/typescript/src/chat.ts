@@ -1,6 +1,7 @@
 // The web server's side of a chat: it asks, stops and reads. See chat_worker.ts for the side that answers.
 import type { CancelOptions } from "./cancel.js";
 import { answerStreamOf, bucketOf, type Question, substituteOf } from "./chat_layout.js";
+import { wasSkipped } from "./chat_losses.js";
 import { type AnswerContent, contentOf, isRetraction, type LoadedTurn, loadTurns, type Turn } from "./chat_turns.js";
 import { awaitDeletion, followAnswer, untilDeleted } from "./chat_updates.js";
 import { hasCode, requirePositive } from "./error.js";
@@ -122,12 +123,17 @@ export class Chat {
   /** `read()` with the stored values. It is static because the package exports only the type of an instance. */
   static async load(chat: Chat, { last = LAST_DEFAULT, signal }: ChatReadOptions): Promise<LoadedTurn[]> {
     const messages = await read(chat.#transport, chat.name, { last, signal }).catch((error: unknown) => {
-      if (!hasCode(error, "stream_not_found")) throw error;
+      if (!hasCode(error, "stream_not_found", "stream_gone")) throw error;
       return [];
     });
     const turns: LoadedTurn[] = [];
     for await (const loaded of loadTurns(chat.#transport, chat.name, messages, signal)) turns.push(loaded);
     return turns;
+  }
+
+  /** For readers of the answer to the question before `next`. It is static for the same reason. */
+  static wasSkipped(chat: Chat, id: string, next: string, signal: AbortSignal): Promise<boolean> {
+    return wasSkipped(chat.#transport, chat.name, next, chat.answerStream(id), signal);
   }
 
   /**
@@ -174,7 +180,8 @@ export class Chat {
   async *#updatesOf({ turn, values, offset }: LoadedTurn, signal: AbortSignal): AsyncGenerator<ChatEvent, void> {
     const { id, next } = turn;
     let attempt = values;
-    for await (const update of followAnswer(this.#client, this.answerStream(id), offset, signal)) {
+    const isSkipped = (ended: AbortSignal) => Chat.wasSkipped(this, id, next, ended);
+    for await (const update of followAnswer(this.#client, this.answerStream(id), offset, isSkipped, signal)) {
       const { values: added, closeReason } = update;
       if (update.discard) attempt = [];
       for (const value of added) attempt.push(value);

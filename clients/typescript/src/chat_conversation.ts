@@ -1,8 +1,7 @@
 // The conversation that a model gets with a question.
 import type { Question } from "./chat_layout.js";
 import { loadTurns } from "./chat_turns.js";
-import { DELETED, hasCode } from "./error.js";
-import { AS_MESSAGES, incarnationOf, isBeginning, type Message } from "./message.js";
+import { AS_MESSAGES, isBeginning, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import type { Transport } from "./transport.js";
 
@@ -30,23 +29,6 @@ export async function conversationOf(
   }
   messages.push({ role: "user", content: question.value.prompt });
   return messages;
-}
-
-/** Whether the chat has been deleted, and perhaps recreated, since this question was read. */
-export async function wasDeleted(
-  transport: Transport,
-  chat: string,
-  question: Message,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const path = streamPath(chat) + query({ offset: "now", offsets: "qualified" });
-  try {
-    const { headers } = await transport.request(path, { persistent: true, retryMs: transport.retryMs, signal });
-    return incarnationOf(headers.get("stream-next-offset")!) !== incarnationOf(question.offset);
-  } catch (error) {
-    if (!hasCode(error, ...DELETED)) throw error;
-    return true;
-  }
 }
 
 /** Unlike `read()`, this does not depend on the length of the chat, or on the questions that are queued. */

@@ -5,6 +5,9 @@
 //     PUT ?ask=ID                   stores the body as a question
 //     PUT ?stop=ID                  stops its answer
 //
+// With `stored` or an offset, a request for an answer says that its question has been stored. Nothing else tells a
+// deleted chat from one whose question has yet to arrive.
+//
 // Every request can be repeated. The writes are PUT, which a browser does not send from another site without CORS.
 import { Chat, type ChatOptions } from "./chat.js";
 import { joinDeltas } from "./chat_chunks.js";
@@ -13,7 +16,7 @@ import { awaitDeletion, followAnswer, untilDeleted } from "./chat_updates.js";
 import { DELETED, hasCode, requirePositive } from "./error.js";
 import { withHeartbeat } from "./heartbeat.js";
 import type { Holdfast } from "./holdfast.js";
-import type { CloseReason } from "./message.js";
+import { type CloseReason, isBeginning, type Message } from "./message.js";
 import { onAbort } from "./waiting.js";
 
 export interface ServeChatOptions extends ChatOptions {
@@ -37,6 +40,11 @@ export interface RouteEvent extends Partial<AnswerValues> {
   discard?: boolean;
   /** Where the next request continues. It names the attempt, so that request learns of a discard that it has missed. */
   offset?: string;
+}
+
+interface WantedQuestion {
+  id: string;
+  isStored: boolean;
 }
 
 /** Shorter than the time limit of a serverless function, so that the page can tell that limit from an outage. */
@@ -75,7 +83,8 @@ export async function serveChat(
   if (problem) return new Response(problem, { status: 400 });
   if (action === "answer") {
     const offset = parameters.get("offset");
-    return eventStream((ended) => updatesOf(holdfast, chat, id, offset, ended), signal);
+    const isStored = parameters.has("stored") || parameters.has("offset");
+    return eventStream((ended) => updatesOf(holdfast, chat, { id, isStored }, offset, ended), signal);
   }
   // The writes get no signal, so that they also finish if the page is closed right after a click.
   if (action === "stop") {
@@ -85,7 +94,13 @@ export async function serveChat(
     if (prompt === undefined) {
       return new Response(`the question is longer than ${maxQuestionBytes} bytes`, { status: 413 });
     }
-    await chat.ask(id, prompt);
+    try {
+      await chat.ask(id, prompt);
+    } catch (error) {
+      // The page would repeat the request after a 500. The errors of the official client have a status too.
+      if ((error as { status?: number }).status !== 409) throw error;
+      return new Response("The chat is closed or deleted. Start a new one.", { status: 409 });
+    }
   }
   return new Response(null, { status: 204 });
 }
@@ -102,39 +117,63 @@ async function turnsOf(chat: Chat, last: number | undefined, signal: AbortSignal
 async function* updatesOf(
   holdfast: Holdfast,
   chat: Chat,
-  id: string,
+  question: WantedQuestion,
   offset: string | null,
   signal: AbortSignal,
 ): AsyncGenerator<RouteEvent, void> {
+  const { id } = question;
+  let next: string | undefined;
   async function watch(ended: AbortSignal): Promise<boolean> {
-    const next = await offsetAfter(holdfast, chat.name, id, ended);
-    // A page follows only questions that it has stored, so this one was deleted before the request.
-    return next === undefined || awaitDeletion(holdfast, chat.name, next, ended);
+    next = await offsetAfter(holdfast, chat.name, question, ended);
+    if (next === undefined) return !ended.aborted;
+    return awaitDeletion(holdfast, chat.name, next, ended);
   }
+  const isSkipped = async (ended: AbortSignal) => next !== undefined && Chat.wasSkipped(chat, id, next, ended);
   async function* updates(ended: AbortSignal): AsyncGenerator<RouteEvent, void> {
-    for await (const update of followAnswer(holdfast, chat.answerStream(id), offset, ended)) {
+    for await (const update of followAnswer(holdfast, chat.answerStream(id), offset, isSkipped, ended)) {
       yield { ...update, values: joinDeltas(update.values) };
     }
   }
   if (yield* untilDeleted(watch, updates, signal)) yield CHAT_DELETED;
 }
 
-/** The offset after a question, or nothing if the chat does not have it. */
+/**
+ * The offset after a question, for which it waits unless that is stored. If the question may have been trimmed, it is
+ * the end of the trimmed data. Returns nothing if the chat was deleted, or after an abort.
+ */
 async function offsetAfter(
   holdfast: Holdfast,
   chat: string,
-  id: string,
+  { id, isStored }: WantedQuestion,
   signal: AbortSignal,
 ): Promise<string | undefined> {
-  for (const last of [RECENT_QUESTIONS, undefined]) {
-    const messages = await holdfast.read(chat, { last, signal }).catch((error: unknown) => {
-      if (!hasCode(error, ...DELETED)) throw error;
-      return [];
-    });
-    const question = messages.find(({ value }) => isQuestion(chat, value) && value.id === id);
-    if (question) return question.next;
+  const isWanted = ({ value }: Message) => isQuestion(chat, value) && value.id === id;
+  const recent = await holdfast.read(chat, { last: RECENT_QUESTIONS, signal }).catch((error: unknown) => {
+    if (!hasCode(error, ...DELETED)) throw error;
+    return [];
+  });
+  const found = recent.find(isWanted);
+  if (found) return found.next;
+
+  const ended = new AbortController();
+  const unlink = onAbort(signal, () => ended.abort());
+  const history = holdfast.history(chat, { signal: ended.signal, onMissing: () => isStored && ended.abort() });
+  try {
+    let earliest: string | undefined;
+    for await (const { type, messages, upToDate, closed } of history) {
+      if (type === "deleted") break;
+      const question = messages.find(isWanted);
+      if (question) return question.next;
+      if (!earliest || type === "trimmed") earliest = messages[0]?.offset ?? history.position!.next;
+      if (!upToDate && !closed) continue;
+      if (!isBeginning(earliest)) return earliest;
+      // The chat has lost nothing, so it is a successor of the one that had the question.
+      if (isStored) break;
+    }
+    return undefined;
+  } finally {
+    unlink();
   }
-  return undefined;
 }
 
 function eventStream(open: (signal: AbortSignal) => AsyncGenerator<RouteEvent, void>, signal: AbortSignal): Response {

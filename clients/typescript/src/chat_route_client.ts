@@ -50,13 +50,13 @@ export class RouteClient {
     return this.#put({ stop: id }, undefined, undefined);
   }
 
-  /** Yields each update of an answer once, from its beginning to its ending. */
+  /** Yields each update of the answer to a stored question once, from its beginning to its ending. */
   async *updates(id: string, signal: AbortSignal): AsyncGenerator<RouteEvent, void> {
     const outage = new Outage(this.#options.retryMs);
     for (let offset: string | undefined; ;) {
       const connection = new Watchdog(this.#options.timeoutMs, signal);
       try {
-        const response = await this.#send({ answer: id, offset }, { signal: connection.signal });
+        const response = await this.#send({ answer: id, stored: "true", offset }, { signal: connection.signal });
         if (!isEventStream(response)) throw unexpected(response);
         // The first event has all of the answer so far, and may take long on a slow link.
         for await (const { data } of serverEvents(response, (read) => read.finally(() => connection.renew()))) {

@@ -20,21 +20,29 @@ interface Client {
   history(stream: string, options: HistoryOptions): History;
 }
 
-/** An answer that has lost output to a trim has no values, and ends as `failed`. */
+/** The server reports a trim only to readers that miss data, so the others must poll. */
+const FIRST_POLL_MS = 500;
+const POLL_MAX_MS = 5000;
+
+/** An answer that has lost output to a trim, or whose question was skipped, has no values, and ends as `failed`. */
 export async function* followAnswer(
   client: Client,
   answer: string,
   offset: string | null | undefined,
+  wasSkipped: (signal: AbortSignal) => Promise<boolean>,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<StoredUpdate, void> {
   const ended = new AbortController();
+  const history = client.history(answer, { from: offset ? { next: offset } : undefined, signal: ended.signal });
   const unlink = onAbort(signal, () => ended.abort());
   const ruledOut = new AbortController();
-  const substituted = awaitSubstitute(client, answer, ended.signal, () => ruledOut.abort());
+  const substituted = Promise.race([
+    awaitSubstitute(client, answer, ended.signal, () => ruledOut.abort()),
+    awaitSkip(history, wasSkipped, ended.signal),
+  ]);
   // Its result or error ends the loop, and is awaited after that.
   void substituted.catch(() => {}).then(() => ended.abort());
   try {
-    const history = client.history(answer, { from: offset ? { next: offset } : undefined, signal: ended.signal });
     let isAtStart = !offset || offset === MISSING.next;
     let isTrimmed = false;
     for await (const { type, messages, closeReason } of history) {
@@ -97,6 +105,21 @@ export async function awaitDeletion(client: Client, chat: string, next: string, 
     if (type === "deleted") return true;
   }
   return false;
+}
+
+/** Polls while the answer is missing. Returns nothing after an abort. */
+async function awaitSkip(
+  answer: History,
+  wasSkipped: (signal: AbortSignal) => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<"failed" | undefined> {
+  for (let pauseMs = FIRST_POLL_MS; ; pauseMs = Math.min(2 * pauseMs, POLL_MAX_MS)) {
+    await sleep(pauseMs, signal);
+    if (signal.aborted) return undefined;
+    const isMissing = (answer.position ?? MISSING).next === MISSING.next;
+    // A reader outlasts an outage, and its loops report the errors that are permanent.
+    if (isMissing && (await wasSkipped(signal).catch(() => false))) return "failed";
+  }
 }
 
 /** Returns nothing after an abort. `onAbsent` is called whenever the substitute is found to have no ending. */

@@ -1,8 +1,10 @@
 // Answers the questions of chats, in a pool of workers or in the receiver of a webhook.
-import { type ChatMessage, conversationOf, wasDeleted } from "./chat_conversation.js";
+import { type ChatMessage, conversationOf } from "./chat_conversation.js";
 import { answerStreamOf, bucketOf, isQuestion, type Question, substituteOf } from "./chat_layout.js";
+import { lossOf } from "./chat_losses.js";
 import { subscribeToChats } from "./chat_subscription.js";
 import { hasCode, requirePositive } from "./error.js";
+import { FailResponse } from "./failure.js";
 import { type Job, scopeOf } from "./job.js";
 import { type Ending, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
@@ -122,11 +124,13 @@ function handlerOf(
       return onError(new TypeError(`skipped the message at ${offset}, which is not a question`), chat);
     }
     // The wake has read this question in advance. Its answer would outlive the chat.
-    if (await wasDeleted(transport, chat, message, job.signal)) return;
+    if ((await lossOf(transport, chat, message.next, job.signal)) === "deleted") return;
     // The later questions of a parked chat would never be answered.
     scopeOf(job).mayPark = false;
     // The reads are part of the source, so that their errors count as attempts and finally end the answer.
     const source = async (signal: AbortSignal) => {
+      // This must follow the claim: see chat_losses.ts.
+      if ((await lossOf(transport, chat, message.next, signal)) === "trimmed") throw new FailResponse();
       const messages = await conversationOf(transport, chat, { ...message, value }, turns, signal);
       return generate(messages, signal, { id: value.id, prompt: value.prompt, chat, job });
     };

@@ -279,7 +279,9 @@ class JobAttempt:
     async def _give_up(self, cause: Exception) -> Ending:
         """Returns instead of raising, so that the job is acknowledged."""
         ending = await self._close("failed")
-        log.error("the response %r has failed, and is not retried: %s", self._target.name, cause, exc_info=cause)
+        # The text and the traceback of `Park` say "parked", but here nothing is.
+        reason, traceback = (cause.message, None) if isinstance(cause, Park) else (str(cause), cause)
+        log.error("the response %r has failed, and is not retried: %s", self._target.name, reason, exc_info=traceback)
         return ending
 
     async def _abort(self, cause: str) -> Ending | None:

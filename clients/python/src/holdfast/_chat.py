@@ -2,11 +2,12 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Any
 
 from ._cancel import cancel_or_create
 from ._chat_layout import answer_stream_of, bucket_of, substitute_of
+from ._chat_losses import was_skipped
 from ._chat_turns import LoadedTurn, Turn, content_of, is_retraction, load_turns
 from ._errors import Conflict, HoldfastError, NotFound, require
 from ._loops import AsyncHistory, read_all
@@ -23,6 +24,9 @@ ChatEvent = dict[str, Any]
 """Has `question`, `answer`, `deleted`, or nothing in a heartbeat. It is for a page, so its JSON is TypeScript's."""
 
 LAST = 50
+# The server reports a trim only to readers that miss data, so the others must poll.
+_FIRST_POLL = 0.5
+_MAX_POLL = 5
 
 
 class AsyncChat:
@@ -77,7 +81,7 @@ class AsyncChat:
             reader = Reader(self._transport, [self.name], None, None, last, live=False)
             messages = await read_all(reader, self.name)
         except NotFound as error:
-            if error.code != "stream_not_found":
+            if error.code not in ("stream_not_found", "stream_gone"):
                 raise
             return []
         turns = await self._load(messages)
@@ -130,7 +134,8 @@ class AsyncChat:
             # Unlike one `follow()` of all three streams, calls of `history()` share the client's connections.
             substituted = asyncio.create_task(self._await_substitute(stream))
             deleted = asyncio.create_task(self._await_deletion(turn.next))
-            for task in (substituted, deleted):
+            skipped = asyncio.create_task(self._await_skip(turn, answer))
+            for task in (substituted, deleted, skipped):
                 task.add_done_callback(lambda _: answer.close())
             try:
                 async with aclosing(_events_of_answer(loaded, answer)) as events:
@@ -142,12 +147,33 @@ class AsyncChat:
                 if deleted.done():
                     deleted.result()
                     yield {"deleted": True}
+                elif skipped.done():
+                    skipped.result()
+                    yield _answer_event(turn, "", [], "failed", discard=True)
                 elif close_reason := await substituted:
                     # Whatever the answer's stream holds is not an answer.
                     yield _answer_event(turn, "", [], close_reason, discard=True)
             finally:
                 substituted.cancel()
                 deleted.cancel()
+                skipped.cancel()
+
+    async def _await_skip(self, turn: Turn, answer: AsyncHistory) -> None:
+        """Polls while the answer is missing."""
+        pause = _FIRST_POLL
+        while True:
+            await asyncio.sleep(pause)
+            pause = min(2 * pause, _MAX_POLL)
+            position = answer.position
+            is_missing = not position or position["next"] == BEGINNING
+            # A reader outlasts an outage, and its loops report the errors that are permanent.
+            with suppress(HoldfastError):
+                if is_missing and await self._was_skipped(turn):
+                    return
+
+    @operation
+    async def _was_skipped(self, turn: Turn) -> bool:
+        return await was_skipped(self._transport, self.name, turn.next, self.answer_stream(turn.id))
 
     async def _await_deletion(self, offset: str) -> None:
         """Waits for the deletion of the chat that has this offset, after which an answer may never end."""

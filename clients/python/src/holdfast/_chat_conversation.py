@@ -3,9 +3,8 @@
 from . import _json
 from ._call import Call
 from ._chat_turns import load_turns
-from ._errors import DELETED, HoldfastError
 from ._transport import Transport
-from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, incarnation_of, messages_of, stream_path
+from ._wire import AS_MESSAGES, Message, byte_offset, messages_of, stream_path
 
 Conversation = list[dict[str, str]]
 
@@ -21,17 +20,6 @@ async def conversation_of(transport: Transport, chat: str, question: Message, tu
         if turn.text and turn.close_reason in ("complete", "cancelled"):
             messages += [{"role": "user", "content": turn.prompt}, {"role": "assistant", "content": turn.text}]
     return [*messages, {"role": "user", "content": question.value["prompt"]}]
-
-
-async def was_deleted(transport: Transport, chat: str, question: Message) -> bool:
-    """Whether the chat has been deleted, and perhaps recreated, since this question was read."""
-    try:
-        tail = await transport.send(Call("GET", stream_path(chat), {"offset": "now", **QUALIFIED}))
-    except HoldfastError as error:
-        if error.code not in DELETED:
-            raise
-        return True
-    return incarnation_of(tail.headers["stream-next-offset"]) != incarnation_of(question.offset)
 
 
 async def _messages_before(transport: Transport, chat: str, before: str, count: int) -> list[Message]:

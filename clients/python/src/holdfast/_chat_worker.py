@@ -8,10 +8,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypedDict
 
-from ._chat_conversation import Conversation, conversation_of, was_deleted
+from ._chat_conversation import Conversation, conversation_of
 from ._chat_layout import answer_stream_of, bucket_of, is_question, substitute_of
+from ._chat_losses import Loss, loss_of
 from ._chat_subscription import subscribe_to_chats
-from ._errors import Conflict, HoldfastError, invalid, require
+from ._errors import Conflict, FailResponse, HoldfastError, invalid, require
 from ._job import Job
 from ._parts import PROSE_SOURCES
 from ._runtime import Coro, Interrupted, in_thread, log
@@ -89,6 +90,9 @@ class Answerer:
 
         async def handle(message: Message, job: Job) -> None:
             async def source() -> object:
+                # This must follow the claim: see `_chat_losses`.
+                if await self._loss_of(message, job) == "trimmed":
+                    raise FailResponse
                 arguments = await self._arguments(message, job)
                 # A plain function may block.
                 output = generate(*arguments) if is_async else await in_thread(generate, *arguments)
@@ -98,7 +102,7 @@ class Answerer:
             if not (stream := _answer_stream(message, job)):
                 return
             # The wake has read this question in advance. Its answer would outlive the chat.
-            if await self._was_deleted(message, job):
+            if await self._loss_of(message, job) == "deleted":
                 return
             # The later questions of a parked chat would never be answered.
             job._state.may_park = False
@@ -113,8 +117,8 @@ class Answerer:
         return handle
 
     @operation
-    async def _was_deleted(self, message: Message, job: Job) -> bool:
-        return await was_deleted(self._transport, job.stream, message)
+    async def _loss_of(self, message: Message, job: Job) -> Loss | None:
+        return await loss_of(self._transport, job.stream, message.next)
 
     @operation
     async def _fail_if_unusable(self, answer: str, job: Job) -> bool:
