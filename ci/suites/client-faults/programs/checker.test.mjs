@@ -67,7 +67,7 @@ function addChat(h) {
   h.calls.chatStop = call("stop", "chat", 20, { question: "q1" });
   const trimmed = () => ({ id: "trimmed", text: "", outcome: "failed" });
   h.calls.lossyTurns = call("turns", "lossy", 10, { result: [trimmed()] });
-  h.losses = [trimmed(), "deleted", { id: "new", text: "whole", outcome: "complete" }];
+  h.losses = [{ ...trimmed(), id: "skipped" }, trimmed(), "deleted", { id: "new", text: "whole", outcome: "complete" }];
   h.chat = { models, followed: [turns()], turns: turns() };
   return h.chat;
 }
@@ -227,9 +227,10 @@ const DEFECTS = {
     "a read of an incomplete answer": (h) => addChat(h) && (h.calls.turns.result[0].text = "a"),
   },
   "chat-losses": {
-    "a trimmed answer that is followed as complete": (h) => addChat(h) && (h.losses[0].outcome = "complete"),
+    "a trimmed answer that is followed as complete": (h) => addChat(h) && (h.losses[1].outcome = "complete"),
+    "a trimmed question without an ending": (h) => addChat(h) && h.losses.shift(),
     "a read of the rest of an answer": (h) => addChat(h) && (h.calls.lossyTurns.result[0].text = "delete it."),
-    "a deletion that is not reported": (h) => addChat(h) && h.losses.splice(1, 1),
+    "a deletion that is not reported": (h) => addChat(h) && h.losses.splice(2, 1),
   },
 };
 
