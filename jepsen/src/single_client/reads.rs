@@ -80,7 +80,9 @@ impl Stream {
         };
         let end = call.options.before.unwrap_or(self.tail);
         let has_no_messages = call.options.envelope && self.kind() != Kind::Json;
-        match self.rejection_of(offset).or_else(|| self.rejection_of(end)) {
+        // If both offsets are invalid, the API does not say which one the error names.
+        let rejections = [offset, end].into_iter().filter_map(|at| self.rejection_of(at));
+        match rejections.min_by_key(|rejection| reply.code != *rejection.code) {
             Some(rejection) if has_no_messages => return rejection.or_codes(&["bad_query"]),
             Some(rejection) => return rejection,
             None if has_no_messages => return Expected::refused(400, "bad_query"),

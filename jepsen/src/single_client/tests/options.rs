@@ -126,6 +126,20 @@ fn tail_selects_the_newest_records_that_fit() {
 }
 
 #[test]
+fn a_read_with_two_invalid_offsets_may_get_the_error_of_either() {
+    for (before, code, is_valid) in [
+        (7, "bad_offset", true),
+        (7, "offset_beyond_tail", true),
+        (7, "bad_query", false),
+        (6, "offset_beyond_tail", false),
+    ] {
+        // Offset 1 is inside a message.
+        let call = with(read_by(None, "1", None), |it| it.before = Some(before));
+        Play::of_messages().accepts_if(call, tokened(refused_at(400, code, 6)), is_valid);
+    }
+}
+
+#[test]
 fn tail_counts_the_messages_of_a_json_stream() {
     for (reply, is_valid) in [(page(2, 6, "[2,3]"), true), (page(0, 6, "[1,2,3]"), false)] {
         let call = with(read(), |it| it.tail = Some(2));
