@@ -78,8 +78,8 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     }
     if report.action.keeps_member() {
         return print(format_args!(
-            "Start node {} with the same settings (`holdfast serve`). If its cluster has permanently lost its quorum, run this \
-             command again instead.",
+            "Start node {} with the same settings (`holdfast serve`). If it has peers, and their quorum is permanently lost, \
+             run this command again instead.",
             report.node
         ));
     }

@@ -484,6 +484,51 @@ fn with_a_backup_a_damaged_index_costs_nothing() {
 }
 
 #[test]
+fn a_damaged_index_with_a_truncated_segment_or_a_pending_recovery_is_rebuilt_only_with_consent() {
+    let config = config_with_backup();
+    let intact = run(Box::pin(age(config.clone()))).images[0].clone();
+    let mut truncated = intact.clone();
+    let last = truncated
+        .files
+        .get_mut(&segments(&intact, true).pop().unwrap())
+        .unwrap();
+    assert_eq!(last.pop(), Some(0), "no record is lost");
+    let pending = run(Box::pin(async {
+        let (directory, request) = (Directory::of(&intact).await, recovery::Request::default());
+        recover_with(&config, &directory, request).await.unwrap();
+        let files = directory.files(&["", "journal"]).await;
+        Image {
+            files,
+            ..intact.clone()
+        }
+    }));
+    for image in [truncated, pending]
+        .iter()
+        .flat_map(|image| damaged_indexes(image).into_iter().step_by(2))
+    {
+        run(Box::pin(async {
+            let directory = Directory::of(&image).await;
+            let refused = recover_with(&config, &directory, recovery::Request::default()).await;
+            assert!(
+                matches!(refused, Err(recovery::RecoveryError::Unconfirmed(_))),
+                "{refused:?}"
+            );
+            let request = recovery::Request {
+                accepts_damage: true,
+                ..recovery::Request::default()
+            };
+            let report = recover_with(&config, &directory, request).await.unwrap();
+            assert!(
+                report.action == Action::Rebuild && !report.losses.is_empty(),
+                "{report}"
+            );
+            let node = start_with(&config, &directory).await.unwrap();
+            node.shutdown(Duration::ZERO).await;
+        }));
+    }
+}
+
+#[test]
 fn a_node_that_has_used_a_bucket_is_not_repaired_without_it() {
     let mut intact = run(Box::pin(age(config_with_backup()))).images[1].clone();
     intact.files.insert(LAST_BUCKET.to_owned(), b"bucket".to_vec());

@@ -25,6 +25,8 @@ use super::error::RecoveryError;
 /// Rows that are verified at once.
 const PAGE: usize = 1024;
 
+const LACKS_ROWS: &str = "the index is missing or outdated, or its manifest omits tables";
+
 /// The files of a data directory that its [`Disk`] does not reach. The defaults suit stores without such files.
 pub trait OtherFiles: Send + Sync {
     /// Opens the tables of a corrupt index one by one. `None`: the index has no more to give than its own reads.
@@ -186,13 +188,14 @@ impl Examined<'_> {
             let replaying = replay_latest(self.config, scratch, (&store, cluster.0), membership.groups(), progress);
             let (groups, ends) = Box::pin(replaying).await?;
             backup.groups = Some(groups);
-            continues_backup = salvaged.continues(&ends);
+            continues_backup = salvaged.continues(&ends) && self.is_journal_accepted(membership, progress).await;
         }
         let steps = &mut |what: &str, done, of| progress.step(what, done, of);
         let repaired = salvaged.repair(backup.after(Copies::default()), steps).await;
         let repaired = repaired.map_err(StartError::from)?;
         // The rows that an interrupted import has discarded are no damage.
-        let is_single = !has_peers(membership) && membership.pending_recovery().is_none();
+        let is_importing = membership.pending_recovery().is_some_and(|it| it.importing.is_some());
+        let is_single = !has_peers(membership) && !is_importing;
         let gains_groups = |own: &StoppedNode| repaired.ends.keys().any(|group| !own.ends.contains_key(group));
         let damage = match stopped {
             Err(StartError::Journal(JournalError::Damaged { segment, offset, what })) => {
@@ -203,15 +206,18 @@ impl Examined<'_> {
             Err(StartError::JournalLost) => "the journal is missing or empty".to_owned(),
             Err(error) => error.to_string(),
             Ok(_) if prevents_start => "the journal has corrupt entries that a start needs".to_owned(),
-            // A member without rows takes its groups from the backup, as in 0.5.0.
-            Ok(own) if own.lacks_rows && (is_single || gains_groups(&own)) => {
-                "the index is missing or outdated, or its manifest omits tables".to_owned()
-            }
+            Ok(own) if own.lacks_rows && (is_single || gains_groups(&own)) => LACKS_ROWS.to_owned(),
             Ok(own) => {
                 // The node can run with corrupt stream data, and the intact bytes around it stay readable.
                 let named = repaired.losses.into_iter().filter(|loss| loss.stream.is_some());
                 let losses = named.map(|loss| Loss { effect: None, ..loss }).collect();
-                return Ok(Diagnosis::in_place(own, losses));
+                let mut diagnosis = Diagnosis::in_place(own, losses);
+                // For a member, this command has always meant that the quorum is lost, so it is not refused.
+                if diagnosis.own.lacks_rows && !is_importing {
+                    let effect = "so some groups cannot use their log; start the node instead, unless that has failed";
+                    diagnosis.damage.push(format!("{LACKS_ROWS}, {effect}"));
+                }
+                return Ok(diagnosis);
             }
         };
         self.require_bucket().await?;
@@ -222,6 +228,14 @@ impl Examined<'_> {
             losses: repaired.losses.clone(),
             repaired: Some(repaired),
         })
+    }
+
+    /// Whether a start accepts the journal, whatever the index has. A salvage also accepts a truncated segment.
+    async fn is_journal_accepted(&self, membership: &ClusterMembership, progress: &mut dyn Progress) -> bool {
+        let (disk, index, identity) = (self.disk.clone(), Arc::new(MemoryIndex::new()), identity_in(membership));
+        let steps = &mut |what: &str, done, of| progress.step(what, done, of);
+        let opening = StoppedNode::open_reporting(disk, index, identity, membership.groups(), steps);
+        Box::pin(opening).await.is_ok()
     }
 
     async fn open_stopped(

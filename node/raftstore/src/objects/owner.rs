@@ -151,15 +151,19 @@ impl Store {
         Ok(Some((generation, owner?)))
     }
 
-    /// The owners of all generations of a cluster.
+    /// The owners of all generations of a cluster, except those whose record is corrupt.
     ///
     /// # Errors
-    /// When the store fails, or a record is corrupt.
+    /// When the store fails.
     pub async fn owners(&self, cluster: u128) -> Result<Vec<(u64, Owner)>, StoreError> {
         let (prefix, mut owners) = (owner_prefix(cluster), Vec::new());
         for name in self.names(&prefix, None).await? {
-            if let Some(generation) = generation_of(&prefix, &name) {
-                owners.push((generation, self.small_file(OWNER, &name).await?));
+            let Some(generation) = generation_of(&prefix, &name) else {
+                continue;
+            };
+            match self.small_file(OWNER, &name).await {
+                Err(error) if error.is_for_good() => tracing::warn!(%error, "an ownership record is unreadable"),
+                owner => owners.push((generation, owner?)),
             }
         }
         Ok(owners)

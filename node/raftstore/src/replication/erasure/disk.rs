@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::{self, Quantum};
-use node_membership::cluster::quarantine;
+use node_membership::cluster::{NEW_JOURNAL, quarantine};
 use node_policy::config::ColdBackend;
 use storage::index::Index;
 
@@ -121,9 +121,12 @@ impl Groups {
         let (disk, groups) = (self.shared.disk.clone(), self.ids());
         let listing = rt::offload(async move {
             let mut found = Vec::new();
-            // Folders count too: a recovery keeps no file directly in it. The replaced index is reported by itself.
-            let mut kept = disk.entries(quarantine::FOLDER).await?.into_iter();
-            if kept.any(|name| format!("{}/{name}", quarantine::FOLDER) != quarantine::REPLACED_INDEX) {
+            // Folders count too: a recovery keeps no file directly in it. The replaced index is reported by itself, and
+            // a finished rebuild leaves the folder of its new journal empty.
+            let has_new_journal = !disk.list(NEW_JOURNAL).await?.is_empty();
+            let kept = disk.entries(quarantine::FOLDER).await?.into_iter();
+            let mut kept = kept.map(|name| format!("{}/{name}", quarantine::FOLDER));
+            if has_new_journal || kept.any(|path| path != quarantine::REPLACED_INDEX && path != NEW_JOURNAL) {
                 found.push(quarantine::FOLDER.to_owned());
             }
             if backend == ColdBackend::None && !disk.list(DISK_CACHE_FOLDER).await?.is_empty() {
