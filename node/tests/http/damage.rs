@@ -85,6 +85,20 @@ fn config_with_backup() -> Config {
     config
 }
 
+/// Each append has its own producer, which is named after its end.
+fn last_producer((first, bytes): &Content) -> String {
+    (first + bytes.len()).to_string()
+}
+
+fn as_producer(id: &str) -> [(&str, &str); 4] {
+    [
+        TEXT[0],
+        ("producer-id", id),
+        ("producer-epoch", "0"),
+        ("producer-seq", "0"),
+    ]
+}
+
 fn at(offset: usize) -> String {
     format!("{offset:020}")
 }
@@ -107,9 +121,13 @@ async fn age(config: Config) -> Aged {
             send("PUT", &format!("/{name}"), &TEXT).await;
         }
         let body: Vec<u8> = (0..len).map(|_| rng.random()).collect();
-        let response = server.call_at("POST", &format!("/shelf/{name}"), &TEXT, &body).await;
-        assert_eq!(response.status(), 204);
-        streams.entry(name.to_owned()).or_default().1.extend(body);
+        let content = streams.entry(name.to_owned()).or_default();
+        content.1.extend(&body);
+        let producer = last_producer(content);
+        let response = server
+            .call_at("POST", &format!("/shelf/{name}"), &as_producer(&producer), &body)
+            .await;
+        assert_eq!(response.status(), 200);
     };
     send("PUT", "", &[]).await;
     for _ in 0..8 {
@@ -254,7 +272,20 @@ async fn recover_with(
 }
 
 async fn call(node: &Node, method: &str, path: &str, body: &'static [u8]) -> Option<http::Response<Bytes>> {
-    let request = Request::builder().method(method).header(TEXT[0].0, TEXT[0].1);
+    call_with(node, method, path, &TEXT, body).await
+}
+
+async fn call_with(
+    node: &Node,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &'static [u8],
+) -> Option<http::Response<Bytes>> {
+    let request = Request::builder().method(method);
+    let request = headers
+        .iter()
+        .fold(request, |request, (name, value)| request.header(*name, *value));
     let request = request.uri(format!("http://{}/shelf/{path}", node.address()));
     let request = request.body(Full::new(Bytes::from_static(body))).unwrap();
     Client::default().call(request, Duration::from_secs(20)).await.ok()
@@ -354,6 +385,7 @@ async fn operate(aged: &Aged, image: &Image, is_cold: bool, case: &str) -> Optio
         .unwrap_or_else(|error| panic!("{case}: {error}\n{report}"));
     until("the node serves", async || node.status().membership.bootstrapped).await;
     check_report(aged, &report, &affected(aged, &node).await, case);
+    check_retries(aged, &node, case).await;
     for name in aged.streams.keys() {
         let status = call(&node, "POST", name, b"more")
             .await
@@ -369,6 +401,19 @@ async fn operate(aged: &Aged, image: &Image, is_cold: bool, case: &str) -> Optio
     }
     node.shutdown(Duration::ZERO).await;
     Some(report.action)
+}
+
+/// A producer that repeats a lost append must not be told that it is a duplicate.
+async fn check_retries(aged: &Aged, node: &Node, case: &str) {
+    for (name, content) in &aged.streams {
+        let head = call(node, "HEAD", name, b"").await.unwrap();
+        let tail = head.headers().get("stream-next-offset");
+        if tail.is_some_and(|tail| *tail != at(content.0 + content.1.len())) {
+            let producer = last_producer(content);
+            let repeated = call_with(node, "POST", name, &as_producer(&producer), b"again").await;
+            assert_eq!(repeated.unwrap().status(), 200, "{case}: {name}");
+        }
+    }
 }
 
 /// A stream is named if it is affected, unless its name is lost too. No intact stream is said to have lost bytes.
