@@ -91,10 +91,9 @@ pub(crate) fn run(shell: &Shell, scratch: &Scratch, reverts: &[Bug]) -> Result<u
     if let Some(bug) = reverts.iter().find(|bug| !switched.contains(&bug.name)) {
         bail!("{} must change only the bodies of functions", bug.name);
     }
-    let programs = TestProgram::build(
-        scratch,
-        &["--package=sim", "--package=scenarios", "--features=scenarios/sim"],
-    )?;
+    let simulations = ["--package=sim", "--package=scenarios", "--features=scenarios/sim"];
+    let transfers = ["--package=node-transfer", "--test=transfer"];
+    let programs = TestProgram::build(scratch, &[&simulations[..], &transfers].concat())?;
     let logs = root().join("target/planted");
     fs::create_dir_all(&logs)?;
     let mut missed = 0;
