@@ -242,8 +242,8 @@ fn empty_log(group: GroupId, vote: &Vote, last: LogId) -> [Record; 3] {
     ]
 }
 
-/// Copies a repaired state like a Raft snapshot. Rows of a stream whose own row is lost are left out, since nothing would
-/// ever delete them. So are unfinished uploads, whose requests have ended.
+/// Copies a repaired state like a Raft snapshot. Rows of a stream whose own row is lost are left out, since nothing
+/// would ever delete them. So are unfinished uploads, whose requests have ended.
 async fn copy_state(source: &Salvage, new: &Arc<StateMachine>, position: &AppliedPosition) -> io::Result<()> {
     let old = &source.0;
     let view = SnapshotView::take(old.clone(), ROWS.get())?;
