@@ -241,7 +241,11 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
     let (encryption, rng) = (connections.encryption.clone(), RngSource::from_os());
     // RocksDB writes when it is opened, so whatever else can fail comes first.
     let checked = preflight(config, disk.clone(), encryption.clone(), &rng).await;
-    let checked = checked.map_err(Failure::refused)?;
+    let checked = checked.map_err(|error| match error {
+        // Like the other recoveries that a start cannot complete.
+        StartError::RecoveryInterrupted => Failure::failed(error),
+        error => Failure::refused(error),
+    })?;
     let bucket = match config.cold.backend {
         ColdBackend::S3 => Some(s3::NodeBucket::open(&config.s3, &*disk).await?),
         ColdBackend::None | ColdBackend::Local => None,

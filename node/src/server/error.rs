@@ -2,6 +2,7 @@
 
 use std::{io, sync::Arc};
 
+use node_controlplane::recovery::RecoveryError;
 use node_membership::cluster::{BootstrapError, Excluded, IdentityError, quarantine::Denied};
 use node_policy::config::ConfigProblem;
 use node_raftstore::replication;
@@ -15,6 +16,9 @@ pub enum StartError {
     /// The data directory is not this node's.
     #[error(transparent)]
     Identity(#[from] IdentityError),
+    /// A forced recovery has not written all groups.
+    #[error("{}", RecoveryError::Interrupted)]
+    RecoveryInterrupted,
     /// The data directory records `access.required`, and there is no access control.
     #[error(
         "this data directory requires access control, but none is configured; set `access.rules`, `access.jwt_keys` or \

@@ -7,6 +7,7 @@ use node_api::listener::Listener;
 use node_membership::cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine::QuarantineError};
 use node_membership::peer::{PeerOptions, Peers};
 use node_policy::config::{BODY_MAX, Config};
+use node_policy::decision_row::DecisionRow;
 use storage::disk::Disk;
 
 use super::{error::StartError, required_access::check_required_access};
@@ -32,6 +33,15 @@ async fn open_membership(
     Ok((membership, peers))
 }
 
+/// Until a forced recovery has written all groups, the index and the journal may disagree, and a start would take that for damage.
+fn check_recovery(membership: &ClusterMembership) -> Result<(), StartError> {
+    if membership.pending_recovery().is_some_and(|it| it.importing.is_some()) {
+        DecisionRow::RecoveryInterrupted.record();
+        return Err(StartError::RecoveryInterrupted);
+    }
+    Ok(())
+}
+
 /// A node that has passed the checks that precede any write.
 pub struct Preflight {
     pub(super) config: Config,
@@ -52,6 +62,7 @@ pub async fn preflight(
 ) -> Result<Preflight, StartError> {
     config.validate().map_err(StartError::Config)?;
     let (membership, peers) = open_membership(config, disk.clone(), encryption, rng).await?;
+    check_recovery(&membership)?;
     check_required_access(&config.access, disk).await?;
     Listener::check_addresses(config).await.map_err(StartError::listen)?;
     Ok(Preflight {

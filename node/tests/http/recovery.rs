@@ -15,18 +15,19 @@ use node::{
         BackupFiles, file_prefix,
         restore::{self, Progress, RestoreError, RestoringBootstrap, Scratch},
     },
-    cluster::{ClusterMembership, GroupBootstrap, MembershipSettings},
+    cluster::{ClusterMembership, GroupBootstrap, MembershipSettings, quarantine},
     config::{ColdBackend, Config, NodeRole},
     identity::{Restore, UniqueId},
     ids::GroupId,
-    keys::KeyRange,
+    keys::{Key, KeyRange},
     objects::heartbeat_prefix,
     operations::RosterError,
     recovery::{self, Directory, RecoveryError, Report, Request, Site},
-    server::Environment,
+    server::{Environment, Node},
+    stream::ObjectId,
 };
 use node_testkit::time::until;
-use storage::{cold::ColdStore, disk::Disk, memory::MemoryDisk};
+use storage::{cold::ColdStore, disk::Disk, index::Batch, memory::MemoryDisk};
 
 use crate::{
     doubles::{FOREIGN, FaultyIndex, FaultyStore},
@@ -328,7 +329,7 @@ fn a_recovery_keeps_a_record_that_only_the_survivor_has_intact() {
 }
 
 #[test]
-fn a_node_whose_recovery_was_interrupted_does_not_serve() {
+fn a_start_reports_an_interrupted_recovery_before_it_judges_the_index() {
     within(async {
         let (config, node) = (single_node(), environment());
         let server = Server::start(config.clone(), node.clone()).await;
@@ -341,18 +342,27 @@ fn a_node_whose_recovery_was_interrupted_does_not_serve() {
             count: 1,
             origin: UniqueId(1),
         };
-        let member = membership
-            .recover(restore, 0, &[], Some(BTreeSet::new()))
-            .await
-            .unwrap();
+        let importing = Some(BTreeSet::new());
+        membership.recover(restore, 0, &[], importing).await.unwrap();
+        // The start of the groups would find this row, and order a rebuild.
+        let key = Key::Object {
+            group: GroupId(0),
+            generation: 0,
+            object: ObjectId { term: 1, sequence: 1 },
+        };
+        let mut batch = Batch::default();
+        batch.put(key.encode(), Vec::new());
+        node.index.write(batch).unwrap();
 
-        let server = Server::start(config, node).await;
-        assert_eq!(server.node.is_settled(member).await, Err(RosterError::Recovering));
+        let error = Node::start(config, node.clone())
+            .await
+            .err()
+            .expect("it does not start");
         assert!(
-            exit_reason(&server)
-                .await
-                .contains("`holdfast recover` was interrupted")
+            error.to_string().contains("`holdfast recover` was interrupted"),
+            "{error}"
         );
+        assert!(!quarantine::is_index_marked(node.disk).await.unwrap());
     });
 }
 
@@ -406,7 +416,10 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
             "{error}"
         );
         recover(&single_node(), &lost, &[], &[]).await.unwrap();
-        let reason = exit_reason(&Server::start(config.clone(), lost.clone()).await).await;
+        let server = Server::start(config.clone(), lost.clone()).await;
+        let is_settled = server.node.is_settled(server.node.member_id()).await;
+        assert_eq!(is_settled, Err(RosterError::Recovering));
+        let reason = exit_reason(&server).await;
         assert!(reason.contains("has not taken over the S3 bucket"), "{reason}");
 
         restore(&incomplete).await.unwrap();

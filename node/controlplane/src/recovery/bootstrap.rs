@@ -16,7 +16,6 @@ use node_coldstorage::backup::restore::{
 use node_membership::cluster::{ClusterMembership, GroupBootstrap, GroupError, PendingRecovery, roster::Roster};
 use node_model::ids::{GroupId, MemberId};
 use node_model::stream::{StreamName, group_of};
-use node_policy::decision_row::DecisionRow;
 use node_raftstore::objects::{Store, is_taken_over};
 use node_raftstore::replication::{Groups, Restoration};
 use tokio::sync::Mutex;
@@ -55,10 +54,10 @@ impl GroupBootstrap for RecoveringBootstrap {
 
 impl RecoveringBootstrap {
     async fn commit_all(&self) -> Result<FilledGroups, GroupError> {
-        if self.pending.importing.is_some() {
-            DecisionRow::RecoveryInterrupted.record();
-            return Err(RecoveryError::Interrupted.into());
-        }
+        assert!(
+            self.pending.importing.is_none(),
+            "a node with an unfinished import does not start"
+        );
         let (groups, backup) = (&self.groups, self.backup().await?);
         let mut filled = FilledGroups::new();
         for group in groups.ids().filter(|group| !groups.is_only_member(*group)) {

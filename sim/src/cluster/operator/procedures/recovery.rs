@@ -7,9 +7,10 @@ use node::config::{Config, NodeRole};
 use node::ids::GroupId;
 use node::keys::Key;
 use node::recovery::{self, Directory, Request, Site};
+use node::{Ending, FatalError};
 
 use super::membership::{delete_quarantine, lose_index, retire};
-use super::mistakes::{exits, install_on_outsider, keep_former_member};
+use super::mistakes::{EXITS_WITHIN, install_on_outsider, keep_former_member, run_unobserved};
 use crate::cluster::Cluster;
 use crate::cluster::checks::durability::durable_on;
 use crate::cluster::chunks::corrupt_one_of;
@@ -267,8 +268,13 @@ async fn start_during_import(operator: &Operator, id: u32, config: &Config) {
     let machine = operator.machine(id);
     let identity = machine.disk.durable("identity").unwrap_or_default();
     let is_importing = String::from_utf8_lossy(&identity).contains("importing");
-    if is_importing && !exits(operator, machine, config.clone()).await {
-        let because = format!("n{id} runs although its recovery is unfinished");
+    if !is_importing {
+        return;
+    }
+    let ending = run_unobserved(operator, machine, config.clone(), EXITS_WITHIN).await;
+    // A start that gets further has opened groups whose index and journal may disagree.
+    if !matches!(ending, Some(Ending::Failed(FatalError::Start(_)))) {
+        let because = format!("n{id} started although its recovery is unfinished");
         operator.report("restore-completion", because);
     }
 }
