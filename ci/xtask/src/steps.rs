@@ -49,6 +49,9 @@ pub const STEPS: &[Step] = &[
     Step::new("linearizability", "an independent checker agrees on linearizability", linearizability).needs(&["build"]),
     Step::new("build-engines", "the simulator compiles with openraft's validation", build_engines).after(&["build-server", "test"]).in_background()
         .only_in_full(&[]),
+    // It mostly waits, like the next step, so both leave the cores to the simulations.
+    Step::new("typescript", "the packed TypeScript client with three nodes that are killed, in Node.js and a browser", |shell| script(shell, "ci/suites/typescript-client/run")).needs(SERVER).after(&["tools"]).in_background()
+        .installs(&["ci/suites/typescript-client/run install"]),
     Step::new("processes", "the CLI, RocksDB and S3 contracts, and real servers that are killed", processes).needs(SERVER).after(&["tools"])
         .installs(&["ci/harness/s3/moto install"]),
     Step::new("sdk-and-rocks", "simulations with the AWS SDK and with RocksDB", sdk_and_rocks).needs(SERVER).in_background()
@@ -61,11 +64,11 @@ pub const STEPS: &[Step] = &[
         .only_in_full(&["ci/rocksdb", "ci/serve", "ci/build/serve.toml", "storage/rocks/src/", "Cargo.lock"]).installs(&["ci/build/prepare"]),
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
         .installs(&["ci/build/prepare browser"]),
+    Step::new("lint-scripts", "ESLint, ShellCheck, ruff and mypy", lint_scripts).after(&["tools"]).in_background()
+        .installs(&["ci/suites/lint/run install"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/suites/guides/first-steps")).needs(SERVER),
     Step::new("guides", "the shell examples of the user guides", |shell| script(shell, "ci/suites/guides/run")).needs(SERVER)
         .installs(&["ci/suites/guides/run install"]),
-    Step::new("lint-scripts", "ESLint, ShellCheck, ruff and mypy", lint_scripts).after(&["tools"])
-        .installs(&["ci/suites/lint/run install"]),
     Step::new("conformance", "the official suite on one node, on a cluster, through an edge node, and during a failure", |shell| script(shell, "ci/suites/conformance/run")).needs(SERVER).in_background()
         .installs(&["ci/suites/conformance/run install"]),
     Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/suites/openapi/run")).needs(SERVER).in_background()
@@ -91,8 +94,6 @@ pub const STEPS: &[Step] = &[
         .needs(SERVER).after(&["examples"]).in_background()
         .only_in_full(&["ci/suites/examples/recovery.mjs", "examples/chat-workers/"])
         .installs(&["ci/suites/examples/run install", "ci/harness/s3/moto install"]),
-    Step::new("typescript", "the packed TypeScript client with three nodes that are killed, in Node.js and a browser", |shell| script(shell, "ci/suites/typescript-client/run")).needs(SERVER).after(&["examples"]).in_background()
-        .installs(&["ci/suites/typescript-client/run install"]),
     Step::new("ecosystem", "the official state package, and the requests of Electric Agents and the official proxy", |shell| script(shell, "ci/suites/ecosystem/run")).needs(SERVER).after(PROTOCOL_CHECKS).in_background()
         .installs(&["ci/suites/ecosystem/run install"]),
     Step::new("recipes", "the recipes for model SDKs and the chat guide, with the released packages and a mock provider", |shell| script(shell, "ci/recipes/run")).needs(SERVER).after(&["tools", "server-packages"]).in_background()
