@@ -1,8 +1,10 @@
 //! Directed tests of changes of members.
 
+use std::time::Duration;
+
 use node::config::ColdBackend;
 use scenarios::directed::DirectedTest;
-use sim::cluster::Shape;
+use sim::cluster::{Exemption, Shape};
 use sim::fault::{Fault, Target};
 
 /// Neither of the lost members can say that it reads the format that a replacement needs.
@@ -135,4 +137,34 @@ fn a_rolling_restart_restarts_every_node_once() {
             assert!(t.node(0).expect("it runs").open_operation().is_none());
         });
     }
+}
+
+/// One group with three voters on four nodes.
+fn with_free_node(seed: u64) -> DirectedTest {
+    let mut shape = Shape::of(4, 1);
+    shape.placement.voters = 3;
+    DirectedTest::seed(seed).shaped(shape)
+}
+
+/// The latency keeps the last change of the voters uncommitted for long enough that some of these runs see it.
+#[test]
+fn the_second_failure_of_a_self_repair_waits_until_the_new_voters_are_committed() {
+    for seed in 0..24 {
+        let test = with_free_node(seed).set(|shape| shape.placement.repair_after_ms = 2000);
+        test.with_latency(Duration::from_millis(80)).run(|t| async move {
+            t.carry_out("await-repair follower-of-0").await;
+        });
+    }
+}
+
+#[test]
+fn no_damaged_directory_is_recovered_without_a_replica() {
+    with_free_node(0).run(|t| async move {
+        let log = t.create("log").await;
+        let acked = [t.stores(t.leader(), &log).await];
+        t.inject_written("recover-damaged n4");
+        t.converge().await;
+        assert!(t.was_exempt(Exemption::ProcedureSkipped));
+        t.assert_all_read(&log, &acked).await;
+    });
 }

@@ -63,6 +63,17 @@ impl Cluster {
         voters.map(machine_of).collect()
     }
 
+    /// Whether a group may need the vote of a node. A leader reports new voters as soon as it has proposed them, but if it fails before
+    /// they are committed, its followers need a majority of the old ones, too.
+    pub(crate) fn may_need_vote_of(&self, group: u32, id: u32) -> bool {
+        let nodes = self.0.machines.iter().filter_map(Machine::node);
+        let foremost =
+            nodes.max_by_key(|node| node.groups().status_of(GroupId(group)).applied.map(|entry| entry.index));
+        let sets = foremost.map(|node| node.groups().applied_members(GroupId(group)).0);
+        let mut applied = sets.into_iter().flatten().flatten().map(machine_of);
+        self.voters_of(group).contains(&id) || applied.any(|voter| voter == id)
+    }
+
     /// The newest roster, as the first node that can read it has it.
     pub(crate) async fn roster(&self) -> Option<Roster> {
         for (host, node) in self.others(0) {

@@ -133,6 +133,10 @@ pub(crate) async fn recover(operator: Operator, target: Target, is_damaged: bool
     operator.scrub().await;
     let mut others = other_survivors(&operator, survivor);
     others.retain(|_| !is_damaged);
+    if is_damaged && operator.is_spread() && operator.role_of(survivor) == NodeRole::Storage {
+        let has_replica = (0..operator.shape().groups).any(|group| operator.voters_of(group).contains(&survivor));
+        require(has_replica, "the only directory that survives has no replica")?;
+    }
     lose_quorum(&operator, survivor, &others).await;
     let mut kept = backed_up;
     for id in [survivor].into_iter().chain(others.clone()) {

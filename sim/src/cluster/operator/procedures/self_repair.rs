@@ -49,7 +49,10 @@ async fn watch_repair(operator: &Operator, id: u32, repair_after: Duration) -> R
         if elapsed + Duration::from_secs(1) < repair_after && groups().count() < before {
             return Err(format!("a replica of n{id} was replaced after only {elapsed:?}"));
         }
-        let Some(group) = groups().next() else { return Ok(()) };
+        let mut all = 0..operator.shape().groups;
+        let Some(group) = all.find(|group| operator.may_need_vote_of(*group, id)) else {
+            return Ok(());
+        };
         let pending = format!("n{id} still votes in group {group}, {elapsed:?} after its failure");
         if elapsed > repair_after + REPAIRS_WITHIN {
             return Err(pending);
