@@ -171,6 +171,9 @@ impl Actor for Tenants {
     }
 }
 
+/// The incarnation of a node, and the version of its rules. A restart resets the latter, and revocations may bring it back.
+type RuleVersion = (u64, u64);
+
 impl Tenants {
     fn new(context: Context) -> Self {
         let mut rng = context.cluster.random_stream("tenants");
@@ -230,14 +233,17 @@ impl Tenants {
         format!("{kind}-{}-of-a-tenant", self.names)
     }
 
-    /// The version of the rules of each node. A restart resets it.
-    fn rule_versions(&self) -> Vec<Option<u64>> {
-        let nodes = (0..self.cluster.shape().nodes as usize).map(|at| self.cluster.node(at));
-        nodes.map(|node| node.map(|node| node.access().version())).collect()
+    /// The version of the rules of each running node.
+    fn rule_versions(&self) -> Vec<Option<RuleVersion>> {
+        let version_of = |id: u32| {
+            let node = self.cluster.node(id as usize - 1)?;
+            Some((self.cluster.incarnation(id), node.access().version()))
+        };
+        (1..=self.cluster.shape().nodes).map(version_of).collect()
     }
 
     /// Replaces the rules of the tenants, and keeps those of other clients. Returns the new versions.
-    fn install_rules(&self, text: &str) -> CheckResult<Vec<Option<u64>>> {
+    fn install_rules(&self, text: &str) -> CheckResult<Vec<Option<RuleVersion>>> {
         self.install_file(&rules::with_clients(&self.cluster.shape().config, text))
     }
 
@@ -248,7 +254,7 @@ impl Tenants {
     }
 
     /// Replaces the rules of all running nodes, as a change of their rule files does.
-    fn install_file(&self, text: &str) -> CheckResult<Vec<Option<u64>>> {
+    fn install_file(&self, text: &str) -> CheckResult<Vec<Option<RuleVersion>>> {
         let rules = Rules::parse(text).expect("valid rules");
         actor::running(&self.cluster).for_each(|(_, node)| node.access().set_rules(rules.clone()));
         let versions = self.rule_versions();
@@ -259,7 +265,7 @@ impl Tenants {
     }
 
     /// The result of a check, unless a node has restarted with its original rules since [`Tenants::install_rules`].
-    fn unless_restarted<T>(&self, installed: &[Option<u64>], checked: CheckResult<T>) -> CheckResult<T> {
+    fn unless_restarted<T>(&self, installed: &[Option<RuleVersion>], checked: CheckResult<T>) -> CheckResult<T> {
         match checked {
             Err(CheckError::Violation(reason)) if self.rule_versions() != installed => inconclusive(reason),
             checked => checked,

@@ -107,6 +107,8 @@ exemptions! {
         "A node without a replica waits for each stream separately. During faults, one stream of a group may fall behind the others.",
     LagUnderLoad "lag-under-load" 25%
         "Under load, a cluster has converged when every replica has applied what any had applied a second ago.",
+    LagOfSlowDisk "lag-of-slow-disk" 5%
+        "A node whose disk is slower than those of its leaders may fall behind under load, and is then not ready.",
     SlowOperation "convergence-during-operation" 55%
         "The work may wait for an admin operation that is unfinished, or has just ended. Convergence waits at most 150 s.",
     HistoryAfterDivergence "history-after-divergence" 5%

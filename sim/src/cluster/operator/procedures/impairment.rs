@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::availability::{QUORUM_LIVENESS, expect_writes};
+use crate::cluster::Exemption;
 use crate::cluster::fault::{Fault, Target};
 use crate::cluster::operator::{Operator, Outcome, POLL, Skipped, require};
 
@@ -75,7 +76,8 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
     // The groups must not be given back.
     operator.sleep(STABLE_FOR).await;
     let is_stable = operator.health().terms == handed_over;
-    if operator.leaders().contains(&Some(victim)) || !is_stable || unready() != expected_unready {
+    let is_as_expected = unready() == expected_unready || unready() == [victim] && may_only_lag(&operator, victim);
+    if operator.leaders().contains(&Some(victim)) || !is_stable || !is_as_expected {
         report(&failure);
     }
 
@@ -85,6 +87,13 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
         operator.wait_for(pending).await;
     }
     Ok(())
+}
+
+/// Whether a node is unready for no other reason than its lag. Counts the exemption.
+fn may_only_lag(operator: &Operator, id: u32) -> bool {
+    let reasons = operator.unready_reasons(id);
+    let only_lags = reasons.is_some_and(|all| all.iter().all(|it| it.ends_with("is far behind the leader")));
+    operator.exempt_if(only_lags, Exemption::LagOfSlowDisk)
 }
 
 async fn keep_writing(operator: &Operator, failure: &str) {
