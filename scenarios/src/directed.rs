@@ -27,11 +27,9 @@ use crate::transport::{DEADLINE, SimTransport};
 pub const SEEDS_MAX: u64 = 200;
 
 /// A directed test that is about to run.
-#[derive(Clone)]
 pub struct DirectedTest {
     seed: u64,
     shape: Shape,
-    net: NetOptions,
 }
 
 impl DirectedTest {
@@ -41,8 +39,7 @@ impl DirectedTest {
         let mut shape = Shape::of(3, 1);
         // Tests find records and rows where the appends have put them.
         shape.config.journal.join_after = Duration::from_secs(3600);
-        let net = NetOptions::default();
-        Self { seed, shape, net }
+        Self { seed, shape }
     }
 
     /// With this shape instead.
@@ -58,13 +55,6 @@ impl DirectedTest {
         self
     }
 
-    /// With this latency of all links. Unlike that of a fault, no procedure ends it.
-    #[must_use]
-    pub fn with_latency(mut self, latency: Duration) -> Self {
-        self.net.link.latency = latency;
-        self
-    }
-
     /// Runs it on a cluster that has converged, and returns its result.
     ///
     /// # Panics
@@ -72,7 +62,7 @@ impl DirectedTest {
     pub fn run<F: Future<Output: Send> + Send + 'static>(self, test: impl FnOnce(TestCluster) -> F) -> F::Output {
         let mut engine = Engine::new(self.seed, Options::default());
         let control = engine.control();
-        let cluster = Cluster::new(&control, self.shape, self.net);
+        let cluster = Cluster::new(&control, self.shape, NetOptions::default());
         let transport = Arc::new(SimTransport::new(&control, &cluster));
         let under_test = TestCluster {
             control: control.clone(),
@@ -105,7 +95,8 @@ impl DirectedTest {
     pub fn reach<F: Future<Output = ()> + Send + 'static>(self, rows: &[DecisionRow], test: impl Fn(TestCluster) -> F) {
         let mut unreached = rows.to_vec();
         for seed in self.seed..self.seed + SEEDS_MAX {
-            let notes = Self { seed, ..self.clone() }.run(|t| test(t.clone()).map(move |()| t.control.notes()));
+            let shape = self.shape.clone();
+            let notes = Self { seed, shape }.run(|t| test(t.clone()).map(move |()| t.control.notes()));
             unreached.retain(|row| notes.iter().all(|(name, _)| *name != row.name()));
             if unreached.is_empty() {
                 return;

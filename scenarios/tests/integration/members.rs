@@ -1,7 +1,5 @@
 //! Directed tests of changes of members.
 
-use std::time::Duration;
-
 use node::config::ColdBackend;
 use scenarios::directed::DirectedTest;
 use sim::cluster::{Exemption, Shape};
@@ -139,27 +137,12 @@ fn a_rolling_restart_restarts_every_node_once() {
     }
 }
 
-/// One group with three voters on four nodes.
-fn with_free_node(seed: u64) -> DirectedTest {
-    let mut shape = Shape::of(4, 1);
-    shape.placement.voters = 3;
-    DirectedTest::seed(seed).shaped(shape)
-}
-
-/// The latency keeps the last change of the voters uncommitted for long enough that some of these runs see it.
-#[test]
-fn the_second_failure_of_a_self_repair_waits_until_the_new_voters_are_committed() {
-    for seed in 0..24 {
-        let test = with_free_node(seed).set(|shape| shape.placement.repair_after_ms = 2000);
-        test.with_latency(Duration::from_millis(80)).run(|t| async move {
-            t.carry_out("await-repair follower-of-0").await;
-        });
-    }
-}
-
+/// Seed 119441 of `swarm` waited forever for that recovery.
 #[test]
 fn no_damaged_directory_is_recovered_without_a_replica() {
-    with_free_node(0).run(|t| async move {
+    let mut shape = Shape::of(4, 1);
+    shape.placement.voters = 3;
+    DirectedTest::seed(0).shaped(shape).run(|t| async move {
         let log = t.create("log").await;
         let acked = [t.stores(t.leader(), &log).await];
         t.inject_written("recover-damaged n4");

@@ -92,8 +92,12 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
 /// Whether a node is unready for no other reason than its lag. Counts the exemption.
 fn may_only_lag(operator: &Operator, id: u32) -> bool {
     let reasons = operator.unready_reasons(id);
-    let only_lags = reasons.is_some_and(|all| all.iter().all(|it| it.ends_with("is far behind the leader")));
+    let only_lags = reasons.is_some_and(|reasons| name_only_lag(&reasons));
     operator.exempt_if(only_lags, Exemption::LagOfSlowDisk)
+}
+
+fn name_only_lag(reasons: &[String]) -> bool {
+    !reasons.is_empty() && reasons.iter().all(|it| it.ends_with("is far behind the leader"))
 }
 
 async fn keep_writing(operator: &Operator, failure: &str) {
@@ -103,5 +107,22 @@ async fn keep_writing(operator: &Operator, failure: &str) {
     while operator.now_ns() < until_ns {
         expect_writes(operator, QUORUM_LIVENESS, failure, &operator.deployed()).await;
         operator.sleep(POLL * 5).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The slow node of seed 119413 of `swarm` had the first reason.
+    #[test]
+    fn only_lag_excuses_a_slow_node_that_is_not_ready() {
+        let reasons = [
+            "group 0: this node is far behind the leader".to_owned(),
+            "group 1: this node has not caught up since it started".to_owned(),
+        ];
+        assert!(name_only_lag(&reasons[..1]));
+        assert!(!name_only_lag(&reasons));
+        assert!(!name_only_lag(&[]));
     }
 }
