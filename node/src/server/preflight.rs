@@ -33,7 +33,7 @@ async fn open_membership(
     Ok((membership, peers))
 }
 
-/// Until a forced recovery has written all groups, the index and the journal may disagree, and a start would take that for damage.
+/// During an unfinished recovery the index and the journal may disagree, which a start would take for damage.
 fn check_recovery(membership: &ClusterMembership) -> Result<(), StartError> {
     if membership.pending_recovery().is_some_and(|it| it.importing.is_some()) {
         DecisionRow::RecoveryInterrupted.record();

@@ -171,7 +171,7 @@ impl Actor for Tenants {
     }
 }
 
-/// The incarnation of a node, and the version of its rules. A restart resets the latter, and revocations may bring it back.
+/// The incarnation of a node, and the version of its rules. The version alone may recur after a restart.
 type RuleVersion = (u64, u64);
 
 impl Tenants {

@@ -63,8 +63,8 @@ impl Cluster {
         voters.map(machine_of).collect()
     }
 
-    /// Whether a group may need the vote of a node. A leader reports new voters as soon as it has proposed them, but if it fails before
-    /// they are committed, its followers need a majority of the old ones, too (seed 3 of `swarm-spread` on madsim).
+    /// Whether a group may need the vote of a node. A leader reports new voters once it has proposed them. If it fails
+    /// before they are committed, its followers need an old majority, too (seed 3 of `swarm-spread` on madsim).
     pub(crate) fn may_need_vote_of(&self, group: u32, id: u32) -> bool {
         let nodes = self.0.machines.iter().filter_map(Machine::node);
         let foremost =
