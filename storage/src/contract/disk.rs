@@ -154,6 +154,10 @@ pub async fn gaps_and_extensions_are_zeros(disk: &dyn Disk) {
     file.set_len(3).await.expect("extend");
     assert_eq!(read(&*file, 0, 100).await, b"a\0\0");
     assert_eq!(file.len().await.expect("len"), 3);
+    assert_eq!(read(&*file, 2, 100).await, b"\0");
+    file.set_len(6).await.expect("extend");
+    write(&*file, 3, b"d").await;
+    assert_eq!(read(&*file, 0, 100).await, b"a\0\0d\0\0");
 }
 
 /// A write through one handle is visible through the others.

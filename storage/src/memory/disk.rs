@@ -29,8 +29,16 @@ struct Size {
 
 /// A file in memory. A removed file exists, and uses space, as long as it is open.
 struct MemoryFile {
-    bytes: Mutex<Vec<u8>>,
+    content: Mutex<Content>,
     size: Option<Arc<Size>>,
+}
+
+/// The bytes of a file. The zeros of an extension take no memory, because the journal preallocates large segments.
+#[derive(Default)]
+struct Content {
+    /// The start of the file. Zeros follow, up to `len`.
+    written: Vec<u8>,
+    len: usize,
 }
 
 impl MemoryDisk {
@@ -58,9 +66,9 @@ impl Disk for MemoryDisk {
         let result = match self.files().entry(path.into()) {
             Entry::Occupied(_) => Err(io::ErrorKind::AlreadyExists.into()),
             Entry::Vacant(entry) => {
-                let bytes = Mutex::default();
+                let content = Mutex::default();
                 let size = self.size.clone();
-                Ok(entry.insert(Arc::new(MemoryFile { bytes, size })).clone() as Arc<dyn File>)
+                Ok(entry.insert(Arc::new(MemoryFile { content, size })).clone() as Arc<dyn File>)
             }
         };
         Box::pin(ready(result))
@@ -114,19 +122,20 @@ impl Disk for MemoryDisk {
 }
 
 impl MemoryFile {
-    fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn content(&self) -> MutexGuard<'_, Content> {
+        self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Truncates the file, or extends it with zeros if the disk has the space.
-    fn resize(&self, bytes: &mut Vec<u8>, len: usize) -> io::Result<()> {
+    fn resize(&self, content: &mut Content, len: usize) -> io::Result<()> {
         if let Some(size) = &self.size {
-            let (now, new) = (bytes.len() as u64, len as u64);
+            let (now, new) = (content.len as u64, len as u64);
             let fits = |used: u64| (used - now + new <= size.total || new <= now).then_some(used - now + new);
             let taken = size.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits);
             taken.map_err(|_| io::Error::from(io::ErrorKind::StorageFull))?;
         }
-        bytes.resize(len, 0);
+        content.written.truncate(len);
+        content.len = len;
         Ok(())
     }
 }
@@ -134,7 +143,7 @@ impl MemoryFile {
 impl Drop for MemoryFile {
     fn drop(&mut self) {
         if let Some(size) = &self.size {
-            let len = self.bytes.get_mut().map_or(0, |bytes| bytes.len());
+            let len = self.content.get_mut().map_or(0, |content| content.len);
             size.used.fetch_sub(len as u64, Ordering::Relaxed);
         }
     }
@@ -143,14 +152,17 @@ impl Drop for MemoryFile {
 impl File for MemoryFile {
     fn write_at(&self, offset: u64, pieces: Vec<Bytes>) -> Fut<'_, io::Result<()>> {
         Box::pin(async move {
-            let mut bytes = self.bytes();
+            let mut content = self.content();
             let mut at = offset as usize;
             for piece in pieces {
                 let end = at + piece.len();
-                if bytes.len() < end {
-                    self.resize(&mut bytes, end)?;
+                if content.len < end {
+                    self.resize(&mut content, end)?;
                 }
-                bytes[at..end].copy_from_slice(&piece);
+                if content.written.len() < end {
+                    content.written.resize(end, 0);
+                }
+                content.written[at..end].copy_from_slice(&piece);
                 at = end;
             }
             Ok(())
@@ -159,10 +171,13 @@ impl File for MemoryFile {
 
     fn read_at(&self, offset: u64, len: usize) -> Fut<'_, io::Result<Bytes>> {
         Box::pin(async move {
-            let bytes = self.bytes();
-            let from = bytes.len().min(offset as usize);
-            let to = bytes.len().min(from.saturating_add(len));
-            Ok(Bytes::copy_from_slice(&bytes[from..to]))
+            let content = self.content();
+            let from = content.len.min(offset as usize);
+            let to = content.len.min(from.saturating_add(len));
+            let written = content.written.get(from..to.min(content.written.len()));
+            let mut bytes = written.unwrap_or_default().to_vec();
+            bytes.resize(to - from, 0);
+            Ok(bytes.into())
         })
     }
 
@@ -171,13 +186,13 @@ impl File for MemoryFile {
     }
 
     fn len(&self) -> Fut<'_, io::Result<u64>> {
-        Box::pin(async { Ok(self.bytes().len() as u64) })
+        Box::pin(async { Ok(self.content().len as u64) })
     }
 
     fn set_len(&self, len: u64) -> Fut<'_, io::Result<()>> {
         Box::pin(async move {
-            let mut bytes = self.bytes();
-            self.resize(&mut bytes, len as usize)
+            let mut content = self.content();
+            self.resize(&mut content, len as usize)
         })
     }
 }
