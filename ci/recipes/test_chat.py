@@ -209,9 +209,8 @@ class Window:
 @pytest.fixture(scope="module")
 def browser():
     expect.set_options(timeout=TIMEOUT * 1000)
-    chromium = next(filter(None, map(shutil.which, ["chromium", "chromium-browser", "google-chrome"])))
     with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=chromium)
+        yield playwright.chromium.launch(executable_path=os.environ["CHROMIUM"])
 
 
 @pytest.fixture(scope="module", params=LANGUAGES)

@@ -1,7 +1,6 @@
 """examples/fastapi-chat in Chromium, with the model of paced_chat.py."""
 
 import os
-import shutil
 import socket
 import subprocess
 import sys
@@ -55,9 +54,8 @@ class Chat:
 @pytest.fixture(scope="module")
 def browser():
     expect.set_options(timeout=60_000)
-    chromium = next(filter(None, map(shutil.which, ["chromium", "chromium-browser", "google-chrome"])))
     with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=chromium)
+        yield playwright.chromium.launch(executable_path=os.environ["CHROMIUM"])
 
 
 @pytest.fixture
