@@ -13,6 +13,7 @@ mod golden;
 mod init;
 mod names;
 mod privacy;
+mod recovery;
 mod restore;
 mod stderr;
 mod temporary;
