@@ -54,11 +54,16 @@ impl Cluster {
         groups
     }
 
+    /// The running node that has applied the most entries of a group.
+    fn foremost_node(&self, group: GroupId) -> Option<Node> {
+        let nodes = self.0.machines.iter().filter_map(Machine::node);
+        nodes.max_by_key(|node| node.groups().status_of(group).applied.map(|entry| entry.index))
+    }
+
     /// The machines that vote in a group, as the foremost running replica has it.
     pub(crate) fn voters_of(&self, group: u32) -> Vec<u32> {
-        let nodes = self.0.machines.iter().filter_map(Machine::node);
-        let replicas = nodes.map(|node| node.groups().status_of(GroupId(group)));
-        let foremost = replicas.max_by_key(|status| status.applied.map(|entry| entry.index));
+        let group = GroupId(group);
+        let foremost = self.foremost_node(group).map(|node| node.groups().status_of(group));
         let voters = foremost.into_iter().flat_map(|status| status.voters);
         voters.map(machine_of).collect()
     }
@@ -66,9 +71,7 @@ impl Cluster {
     /// Whether a group may need the vote of a node. A leader reports new voters once it has proposed them. If it fails
     /// before they are committed, its followers need an old majority, too (seed 3 of `swarm-spread` on madsim).
     pub(crate) fn may_need_vote_of(&self, group: u32, id: u32) -> bool {
-        let nodes = self.0.machines.iter().filter_map(Machine::node);
-        let foremost =
-            nodes.max_by_key(|node| node.groups().status_of(GroupId(group)).applied.map(|entry| entry.index));
+        let foremost = self.foremost_node(GroupId(group));
         let sets = foremost.map(|node| node.groups().applied_members(GroupId(group)).0);
         let mut applied = sets.into_iter().flatten().flatten().map(machine_of);
         self.voters_of(group).contains(&id) || applied.any(|voter| voter == id)
