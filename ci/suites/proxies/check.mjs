@@ -185,7 +185,7 @@ async function openPage(name, origin, below) {
   await call("PUT", page, { headers: { "content-type": "text/html" }, body: readFileSync(`ci/suites/proxies/${name}.html`) });
   await call("PUT", `${below}/result`, { headers: { "content-type": "application/json" } });
   const flags = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--remote-debugging-port=0", `--user-data-dir=${folder(`browser-${name}`)}`];
+    "--disable-component-update", "--disable-dev-shm-usage", "--disable-sync", "--remote-debugging-port=0", `--user-data-dir=${folder(`browser-${name}`)}`];
   // Chromium does not start as root with its sandbox.
   if (process.getuid() === 0) flags.push("--no-sandbox");
   start(`chromium-${name}`, process.env.CHROMIUM, [...flags, `${page}?streams=${encodeURIComponent(below)}`]);

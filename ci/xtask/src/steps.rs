@@ -63,7 +63,7 @@ pub const STEPS: &[Step] = &[
     Step::new("quick-build", "the server of `cargo run` links with its reduced RocksDB", quick_build).after(&["tools", "test", "doc-links"]).in_background()
         .only_in_full(&["ci/rocksdb", "ci/serve", "ci/build/serve.toml", "storage/rocks/src/", "Cargo.lock"]).installs(&["ci/build/prepare"]),
     Step::new("reports", "report pages of simulations, in a browser", reports).needs(&["build"]).after(&["tools"])
-        .installs(&["ci/build/prepare headless"]),
+        .installs(&["ci/build/browser"]),
     Step::new("lint-scripts", "ESLint, ShellCheck, ruff and mypy", lint_scripts).after(&["tools"]).in_background()
         .installs(&["ci/suites/lint/run install"]),
     Step::new("first-steps", "the first commands of the README", |shell| script(shell, "ci/suites/guides/first-steps")).needs(SERVER),
@@ -74,7 +74,7 @@ pub const STEPS: &[Step] = &[
     Step::new("openapi", "a server matches its OpenAPI description", |shell| script(shell, "ci/suites/openapi/run")).needs(SERVER).in_background()
         .installs(&["ci/suites/openapi/run install"]),
     Step::new("proxies", "nginx, Caddy and a browser's EventSource", |shell| script(shell, "ci/suites/proxies/run")).needs(SERVER).in_background()
-        .installs(&["ci/build/prepare proxies", "ci/build/prepare headless"]),
+        .installs(&["ci/build/prepare proxies", "ci/build/browser"]),
     Step::new("differential", "Holdfast and the reference server agree, except for listed differences", differential).needs(SERVER).in_background()
         .installs(&["ci/differential/run install"]),
     Step::new("reference", "the checkers accept the reference server", reference).needs(&["build"]),

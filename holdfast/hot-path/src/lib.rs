@@ -1,7 +1,7 @@
 //! The code of the binary that runs for every append and read.
 //!
-//! `ci/serve` does not optimise the binary's own crate, and generic code is compiled in the crate that names its types.
-//! So the types on that path become trait objects here.
+//! `ci/serve` and the tests do not optimise the binary's own crate, and generic code is compiled in the crate that names
+//! its types. So the types on that path become trait objects here.
 
 use std::{net::SocketAddr, sync::Arc};
 
