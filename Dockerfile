@@ -1,7 +1,7 @@
 # An image that is built from source, for the architecture of the builder:
 #   docker build --tag holdfast .
 # With `--build-arg LTO=0`, the build takes less than half the time, and the server needs more CPU.
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /source
 COPY ci/build/prepare ci/build/
 RUN ci/build/prepare

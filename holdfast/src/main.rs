@@ -7,6 +7,7 @@ mod access;
 mod backup;
 mod check;
 mod cli;
+mod crypto;
 mod damage;
 mod demo;
 mod encoding;

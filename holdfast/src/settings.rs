@@ -125,7 +125,7 @@ impl ConfigArgs {
             ("--listen", &self.listen),
             ("--advertise", &self.advertise),
             ("--data-dir", &self.data_dir),
-            ("--join", &Some(self.join.join(",")).filter(|_| !self.join.is_empty())),
+            ("--join", &(!self.join.is_empty()).then(|| self.join.join(","))),
             ("--cluster-name", &self.cluster_name),
             ("--bootstrap-node-id", &self.bootstrap_node_id),
             ("--groups", &self.groups),

@@ -81,7 +81,7 @@ mod tests {
     use net::rt::TcpListener;
     use node::webhook::{AddressPolicy, Reply, Sender};
     use rcgen::CertifiedKey;
-    use rustls::{ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer};
+    use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio_rustls::TlsAcceptor;
 
@@ -96,7 +96,7 @@ mod tests {
         let webhooks = SystemWebhooks::new();
         webhooks.tls.set(Arc::new(client.with_no_client_auth())).unwrap();
         let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der());
-        let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let server = ServerConfig::builder_with_provider(crate::crypto::provider())
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

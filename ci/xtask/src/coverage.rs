@@ -108,7 +108,7 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
     // Read first, so that edits during the measurement do not shift the lines.
     let source = Source::of_crates(crates())?;
     let target = root().join("target/coverage");
-    let llvm = Llvm::find(shell, &target.join("tools"))?;
+    let llvm = Llvm::find(shell)?;
     reuse_dependencies(shell, &target)?;
     let shell = shell
         .with("CARGO_TARGET_DIR", &target)

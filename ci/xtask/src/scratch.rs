@@ -20,20 +20,11 @@ const PACKAGES: [&str; 5] = ["net", "storage", "sim", "jepsen", "scenarios"];
 /// If they cannot be copied.
 pub fn reuse_dependencies(shell: &Shell, other_target: &Path) -> Result<()> {
     let (from, to) = (target().join("debug"), other_target.join("debug"));
-    if !from.join("deps").exists() {
+    if !from.join("build").exists() {
         return Ok(());
     }
     fs::create_dir_all(&to)?;
-    let copy = [
-        "cp",
-        "-a",
-        "--update",
-        "--reflink=auto",
-        "deps",
-        "build",
-        ".fingerprint",
-        word(&to)?,
-    ];
+    let copy = ["cp", "-a", "--update", "--reflink=auto", "build", word(&to)?];
     shell.within(&from).run(&copy)
 }
 

@@ -24,7 +24,7 @@ const WORD_PAUSE: Duration = Duration::from_millis(200);
 
 /// Writes one response after the other.
 pub(super) async fn write(mut client: Client) {
-    for number in 1_usize.. {
+    for number in 1..usize::MAX {
         let (text, reason) = match number % FAILURE_PERIOD {
             2 => (FAILING_TEXT, "failed"),
             _ => (TEXTS[(number - 1) % TEXTS.len()], "complete"),

@@ -45,7 +45,7 @@ impl Rounds {
 
 /// Appends for ever.
 pub(super) async fn write(mut client: Client, rounds: Rounds) {
-    for round in 0.. {
+    for round in 0..u64::MAX {
         for (stream, content_type, message) in EXAMPLES {
             let headers = [("content-type", content_type), ("stream-create", "true")];
             client.append(stream, round, &headers, &message(round)).await;

@@ -1,6 +1,5 @@
 //! Certificate chains: which certificate issued which.
 
-use rustls::crypto::ring;
 use x509_parser::prelude::X509Certificate;
 
 use super::container::contains;
@@ -13,7 +12,7 @@ pub(crate) fn is_issuer(issuer: &X509Certificate<'_>, certificate: &X509Certific
     let (key, signed) = (issuer.public_key(), certificate.tbs_certificate.as_ref());
     // The signature algorithm follows the version and the serial number.
     let beginning = &signed[..signed.len().min(128)];
-    let algorithms = ring::default_provider().signature_verification_algorithms.all.iter();
+    let algorithms = crate::crypto::provider().signature_verification_algorithms.all.iter();
     let mut applicable = algorithms
         .filter(|it| contains(beginning, &it.signature_alg_id()) && contains(key.raw, &it.public_key_alg_id()))
         .peekable();

@@ -17,7 +17,6 @@ pub(crate) mod tests;
 use std::path::Path;
 
 use rustls::{
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer},
     server::ParsedCertificate,
 };
@@ -104,7 +103,7 @@ pub(crate) fn key_pair(certificate: Named<'_>, key: Named<'_>) -> Result<KeyPair
     let (name, key_name) = (certificate.name, key.name);
     let found = certificates(certificate.content).map_err(|defect| defect.in_file(name))?;
     let key = private_key(key.content).map_err(|defect| defect.in_file(key_name))?;
-    let signer = ring::default_provider().key_provider.load_private_key(key.clone_key());
+    let signer = crate::crypto::provider().key_provider.load_private_key(key.clone_key());
     let signer = signer.map_err(|_| key::unsupported(&key).in_file(key_name))?;
     let public_key = signer.public_key();
     let parsed = parse(&found);

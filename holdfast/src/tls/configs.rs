@@ -7,10 +7,8 @@ use rustls::{
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::{
-    error::TlsError,
-    validation::{Validated, provider},
-};
+use super::{error::TlsError, validation::Validated};
+use crate::crypto::provider;
 
 /// The protocol of connections between nodes, by its name in the TLS handshake.
 pub(super) const NODE_PROTOCOL: &[u8] = b"holdfast-node/1";

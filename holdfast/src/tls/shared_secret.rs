@@ -25,7 +25,8 @@ use rustls::{
     version::TLS13,
 };
 
-use super::{configs::NODE_PROTOCOL, error::TlsError, validation::provider};
+use super::{configs::NODE_PROTOCOL, error::TlsError};
+use crate::crypto::provider;
 
 /// What is hashed before the secret. It must never change, or nodes of different versions would not connect.
 const PURPOSE: &[u8] = b"holdfast cluster.secret 1\n";

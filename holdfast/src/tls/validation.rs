@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 use rustls::{
     CertificateError, RootCertStore,
     client::verify_server_name,
-    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime},
     server::{ParsedCertificate, WebPkiClientVerifier},
 };
 use x509_parser::prelude::{ASN1Time, ParsedExtension, X509Certificate};
 
 use super::error::{TlsError, ValidityError};
+use crate::crypto::provider;
 use crate::pem::{self, Named};
 
 /// The contents of the files that the settings name.
@@ -267,10 +267,6 @@ pub(super) fn describe(error: &CertificateError, ca: &str) -> String {
         },
         other => other.to_string(),
     }
-}
-
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 #[cfg(test)]

@@ -118,6 +118,7 @@ pub(crate) async fn presented_by(server: &Server, ca: &str, name: &'static str) 
     let mut trusted = RootCertStore::empty();
     let ca = CertificateDer::from_pem_slice(ca.as_bytes()).expect("a certificate");
     trusted.add(ca).expect("it is valid");
+    #[expect(deprecated, reason = "the server uses ring, too")]
     let config = ClientConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()
         .expect("versions of TLS")

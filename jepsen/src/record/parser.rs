@@ -30,8 +30,8 @@ pub(super) fn messages(array: &[u8], numbers_anew: bool) -> Result<Vec<Tag>, Gar
         let len = len.max(LEN_MIN);
         let (before, behind) = Format::Json.shape(tag, len).around();
         let whole = (len as usize).saturating_sub(1 + before.len() + behind.len());
-        let after = Some(text)
-            .filter(|_| rest[0] == before.as_bytes()[0])
+        let after = (rest[0] == before.as_bytes()[0])
+            .then_some(text)
             .and_then(|text| strip_body(text, tag, len, whole)?.strip_prefix(behind.as_bytes()));
         let Some(after) = after else {
             return wrong("corrupt message", rest);

@@ -43,7 +43,7 @@ impl UnreadBudget {
     fn take(&self, bytes: u64) -> bool {
         let taken = self
             .free
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |free| free.checked_sub(bytes));
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |free| free.checked_sub(bytes));
         taken.is_ok()
     }
 }

@@ -135,7 +135,7 @@ mod tests {
     fn identifiers_are_encoded_as_their_numbers() {
         let identifiers = (NodeId(300), MemberId(1 << 40), GroupId(70_000));
         let numbers = (300_u64, 1_u64 << 40, 70_000_u32);
-        assert_eq!(postcard::to_stdvec(&identifiers), postcard::to_stdvec(&numbers));
+        assert_eq!(postcard::to_vec(&identifiers), postcard::to_vec(&numbers));
         assert_eq!(format!("{identifiers:?}"), format!("{numbers:?}"));
         let map = std::collections::BTreeMap::from([(GroupId(2), NodeId(3))]);
         assert_eq!(serde_json::to_string(&map).unwrap(), r#"{"2":3}"#);

@@ -50,7 +50,7 @@ pub(super) async fn tell(service: Arc<Service>) {
         if usage.is_empty() {
             continue;
         }
-        let Ok(encoded) = postcard::to_stdvec(&usage) else {
+        let Ok(encoded) = postcard::to_vec(&usage) else {
             continue;
         };
         let message = [Bytes::from_static(&[VERSION]), encoded.into()];

@@ -136,7 +136,7 @@ mod tests {
         const ALPHABET: &[u8; 8] = b"[]{}\"\\,1";
         for number in 0..1_usize << 15 {
             let inner = (0..5).map(|place| ALPHABET[(number >> (3 * place)) & 7]);
-            let array: Vec<u8> = [b'['].into_iter().chain(inner).chain([b']']).collect();
+            let array: Vec<u8> = (*b"[").into_iter().chain(inner).chain(*b"]").collect();
             let decoded = decode(&array, 1 + number % 3);
             if let Ok(values) = serde_json::from_slice::<Vec<serde_json::Value>>(&array) {
                 let lines: Vec<String> = values.iter().map(|value| format!("{value}\n")).collect();

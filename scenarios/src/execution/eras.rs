@@ -29,7 +29,7 @@ impl Execution {
     /// Starts the clients of each era. It never returns.
     pub(super) async fn run_eras(&self, manager: &mut Client, workloads: &[Workload]) {
         self.spawn_clients(0, workloads);
-        for era in 1.. {
+        for era in 1..usize::MAX {
             while self.cluster.rollbacks().len() < era {
                 self.cluster.sleep(LOOK).await;
             }

@@ -83,7 +83,7 @@ impl FreeSpace {
         if self.grows() {
             let less = |free: u64| (free != UNKNOWN).then(|| free.saturating_sub(bytes));
             // Fails if the free space is unknown, which it remains.
-            let _before = self.free.fetch_update(Relaxed, Relaxed, less);
+            let _before = self.free.try_update(Relaxed, Relaxed, less);
         }
     }
 

@@ -131,7 +131,7 @@ impl MemoryFile {
         if let Some(size) = &self.size {
             let (now, new) = (content.len as u64, len as u64);
             let fits = |used: u64| (used - now + new <= size.total || new <= now).then_some(used - now + new);
-            let taken = size.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits);
+            let taken = size.used.try_update(Ordering::Relaxed, Ordering::Relaxed, fits);
             taken.map_err(|_| io::Error::from(io::ErrorKind::StorageFull))?;
         }
         content.written.truncate(len);

@@ -17,12 +17,13 @@ pub(super) struct Llvm {
 }
 
 impl Llvm {
-    /// Installs them into `directory` if the machine has none that can read the compiler's profiles.
-    pub(super) fn find(shell: &Shell, directory: &Path) -> Result<Self> {
+    /// Installs them if the machine has none that can read the compiler's profiles.
+    pub(super) fn find(shell: &Shell) -> Result<Self> {
+        let program = |name: &str| anyhow::Ok(shell.read(&["ci/build/llvm", name])?.trim_end().to_owned());
         Ok(Self {
             shell: shell.clone(),
-            profdata: program(shell, "llvm-profdata", directory)?,
-            cov: program(shell, "llvm-cov", directory)?,
+            profdata: program("llvm-profdata")?,
+            cov: program("llvm-cov")?,
         })
     }
 
@@ -54,21 +55,6 @@ impl Llvm {
         let files = [word(sum.path())?, word(program)?];
         Executed::parse(&self.shell.read(&[&command[..], &files].concat())?)
     }
-}
-
-/// The path of a program of LLVM. Versions before 19 cannot read the profiles.
-fn program(shell: &Shell, name: &str, directory: &Path) -> Result<String> {
-    let candidates =
-        format!("\"$(rustc --print sysroot)\"/lib/rustlib/*/bin/{name} {name}-22 {name}-21 {name}-20 {name}-19");
-    let search = format!("for tool in {candidates}; do command -v \"$tool\"; done");
-    let (_, found) = shell.capture(&["sh", "-c", &search])?;
-    if let Some(path) = found.lines().next() {
-        return Ok(path.to_owned());
-    }
-    shell
-        .run(&["ci/build/install", word(directory)?, "ci/build/coverage/llvm.conda.txt"])
-        .with_context(|| format!("{name} 19 or later is missing; run `rustup component add llvm-tools`"))?;
-    Ok(word(&directory.join("conda/bin").join(name))?.to_owned())
 }
 
 /// The profile of one run.

@@ -144,7 +144,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 
     fn visit_item_impl(&mut self, item: &'ast syn::ItemImpl) {
         let mut name = self.text_of(&item.self_ty);
-        if let Some((_, path, _)) = &item.trait_ {
+        if let Some((path, _)) = &item.trait_ {
             name = format!("<{name} as {}>", self.text_of(&path.segments.last()));
         }
         self.enter(name, &item.attrs, |finder| visit::visit_item_impl(finder, item));

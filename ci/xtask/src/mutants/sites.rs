@@ -224,7 +224,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
-        if let Some((_, guard)) = &arm.guard
+        if let syn::Pat::Guard(syn::PatGuard { guard, .. }) = &arm.pat
             && !matches!(&*arm.body, Expr::Macro(body) if is_logging(&body.mac))
         {
             self.condition(guard, &BRANCH);

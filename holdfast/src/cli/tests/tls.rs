@@ -8,7 +8,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         ServerConfig,
-        crypto::ring,
         pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
     },
 };
@@ -34,7 +33,7 @@ impl TlsProxy {
         let ca_file = folder.path().join("ca.pem");
         std::fs::write(&ca_file, made.cert.pem()).expect("written");
         let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
-        let config = ServerConfig::builder_with_provider(ring::default_provider().into())
+        let config = ServerConfig::builder_with_provider(crate::crypto::provider())
             .with_safe_default_protocol_versions()
             .expect("versions of TLS")
             .with_no_client_auth()

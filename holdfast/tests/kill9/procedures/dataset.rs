@@ -71,8 +71,8 @@ pub(super) async fn send(
 ) -> Result<Response<Bytes>, String> {
     let uri = format!("http://{}/shelf/{path}", node.authority());
     let mut request = Request::builder().method(method).uri(uri.trim_end_matches('/'));
-    let default =
-        Some(&("content-type", "text/plain")).filter(|_| headers.iter().all(|(name, _)| *name != "content-type"));
+    let has_no_type = headers.iter().all(|(name, _)| *name != "content-type");
+    let default = has_no_type.then_some(&("content-type", "text/plain"));
     for (name, value) in default.into_iter().chain(headers) {
         request = request.header(*name, *value);
     }

@@ -274,7 +274,7 @@ impl Operations {
         let (config, membership) = (&self.service.config, &self.service.membership);
         let (number, address) = (config.server.node_id, config.advertised());
         // Earlier versions would drop it from the roster.
-        let profile = Some(membership.profile()).filter(|_| membership.log_format() >= LOG_FORMAT_PLACEMENT);
+        let profile = (membership.log_format() >= LOG_FORMAT_PLACEMENT).then(|| membership.profile());
         let is_special = profile.as_ref().is_some_and(|profile| !profile.role.is_storage());
         let has_changed = match roster {
             Some(roster) => roster.nodes.get(&number).is_some_and(|node| {

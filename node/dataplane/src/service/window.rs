@@ -34,7 +34,7 @@ impl Reader {
     ) -> Result<Reading, ReadError> {
         let (config, stream, deadline) = (&self.leaders.config, &query.stream, query.deadline);
         let (before, token) = (query.window.before, identity.token);
-        let selecting = Some(query.window).filter(|_| query.selects_start());
+        let selecting = query.selects_start().then_some(query.window);
         let Window {
             tail,
             since_ms,

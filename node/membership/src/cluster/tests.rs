@@ -69,7 +69,7 @@ struct FailingFile {
 }
 
 fn count_operation(left: &AtomicUsize) -> io::Result<()> {
-    match left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)) {
+    match left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)) {
         Ok(_) => Ok(()),
         Err(_) => Err(io::Error::other("the disk has failed")),
     }

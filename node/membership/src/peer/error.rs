@@ -52,7 +52,7 @@ pub enum ConnectError {
     },
     /// The hello cannot be decoded.
     #[error("malformed handshake: {0}")]
-    Malformed(#[from] postcard::Error),
+    Malformed(&'static str),
     /// One of the two nodes rejected the other, for this reason.
     #[error("{0}")]
     Rejected(String),

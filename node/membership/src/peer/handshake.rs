@@ -10,6 +10,7 @@ use std::{io, net::SocketAddr};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_util::{StreamExt, future::BoxFuture};
 use net::rt::{self, TcpStream};
+use node_model::stream::versioned::explain;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
@@ -210,7 +211,7 @@ where
         Ok(1) => Purpose::Identify,
         Ok(2) => Purpose::Connect,
         Ok(3) => Purpose::Urgent,
-        _ => return Err(postcard::Error::DeserializeBadEnum.into()),
+        _ => return Err(ConnectError::Malformed("unknown purpose")),
     };
     let (hello, formats, extension) = parse::<Hello>(&frame)?;
     Ok((purpose, Hello { formats, ..hello }, extension))
@@ -237,7 +238,7 @@ async fn send<IO: AsyncRead + AsyncWrite + Unpin>(
     formats: LogFormats,
     extension: &[u8],
 ) -> io::Result<()> {
-    let mut body = postcard::to_stdvec(body).map_err(io::Error::other)?;
+    let mut body = postcard::to_vec(body).map_err(io::Error::other)?;
     body.extend([formats.supported, formats.agreed]);
     if head.len() + body.len() + extension.len() <= HELLO_BYTES_MAX {
         body.extend(extension);
@@ -256,12 +257,12 @@ async fn read<IO: AsyncRead + Unpin>(frames: &mut FrameReader<IO>) -> Result<Byt
     match frame.try_get_u8() {
         Ok(VERSION) => Ok(frame),
         Ok(theirs) => Err(ConnectError::Version { theirs, ours: VERSION }),
-        Err(_) => Err(postcard::Error::DeserializeUnexpectedEnd.into()),
+        Err(_) => Err(ConnectError::Malformed("empty")),
     }
 }
 
 fn parse<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, LogFormats, Bytes), ConnectError> {
-    let (value, rest) = postcard::take_from_bytes(frame)?;
+    let (value, rest) = postcard::take_from_bytes(frame).map_err(|error| ConnectError::Malformed(explain(error)))?;
     Ok(match *rest {
         [supported, agreed, ref extension @ ..] => {
             (value, LogFormats { supported, agreed }, frame.slice_ref(extension))

@@ -822,7 +822,7 @@ async fn serve_bytes_on(peers: &Peers, bytes: &[u8]) -> Vec<u8> {
 }
 
 fn opening() -> BytesMut {
-    let hello = postcard::to_stdvec(&Open::new(2, "127.0.0.1:1", "prod").0).unwrap();
+    let hello = postcard::to_vec(&Open::new(2, "127.0.0.1:1", "prod").0).unwrap();
     let mut bytes = BytesMut::new();
     bytes.put_u32(2 + u32::try_from(hello.len()).unwrap());
     bytes.put_slice(&[1, Purpose::Connect as u8]);
@@ -967,14 +967,11 @@ fn a_node_that_sends_no_formats_reads_the_first() {
 fn an_empty_hello_and_an_unknown_purpose_are_malformed() {
     let mut unknown = opening();
     unknown[5] = 9;
-    for (bytes, expected) in [
-        (&[0; 4][..], postcard::Error::DeserializeUnexpectedEnd),
-        (&unknown, postcard::Error::DeserializeBadEnum),
-    ] {
+    for (bytes, expected) in [(&[0; 4][..], "empty"), (&unknown, "unknown purpose")] {
         run(async {
             assert!(serve_bytes(bytes).await.is_empty());
             let error = handshake::read_hello(&mut handshake::frames(bytes)).await.unwrap_err();
-            assert_eq!(error.to_string(), ConnectError::from(expected).to_string());
+            assert_eq!(error.to_string(), format!("malformed handshake: {expected}"));
         });
     }
 }

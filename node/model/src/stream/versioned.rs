@@ -1,5 +1,6 @@
 //! The encoding of everything that this module stores or sends: a version byte, then the value in `postcard`.
 
+use postcard::{DecodeError, DeserializerError, UnexpectedEnd};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -48,7 +49,11 @@ pub fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     let mut short = [version; 256];
     match postcard::to_slice(value, &mut short[1..]).map(|encoded| encoded.len()) {
         Ok(len) => short[..=len].to_vec(),
-        Err(_) => postcard::to_extend(value, vec![version]).expect("plain data in memory always serialises"),
+        Err(_) => {
+            let mut long = vec![version];
+            postcard::to_extend(value, &mut long).expect("plain data in memory always serialises");
+            long
+        }
     }
 }
 
@@ -62,9 +67,21 @@ pub fn decode<T: DeserializeOwned>(what: &'static str, version: u8, bytes: &[u8]
     let because = match postcard::take_from_bytes(rest) {
         Ok((value, [])) => return Ok(value),
         Ok((_, left)) => format!("{} trailing bytes", left.len()),
-        Err(error) => error.to_string(),
+        Err(error) => explain(error).to_owned(),
     };
     Err(BadFormat::Damaged { what, because })
+}
+
+/// Why `postcard` could not decode a value, in words for an operator. Its own messages are names such as `Pop`.
+#[must_use]
+pub fn explain(error: DeserializerError<UnexpectedEnd, !>) -> &'static str {
+    match error {
+        DeserializerError::Decode(DecodeError::Pop(UnexpectedEnd)) => "truncated",
+        DeserializerError::Decode(DecodeError::BadVarint) => "invalid number",
+        DeserializerError::Decode(DecodeError::BadBool | DecodeError::BadOption) => "invalid flag",
+        DeserializerError::Decode(DecodeError::BadUtf8 | DecodeError::BadChar) => "invalid UTF-8",
+        _ => "invalid value",
+    }
 }
 
 /// Gives a stored type its methods `encode` and `decode`: `stored!(Type, version byte, "name in errors")`.

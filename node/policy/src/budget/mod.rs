@@ -88,7 +88,7 @@ impl Budget {
 
     fn take(&self, amount: usize, limit: usize) -> bool {
         let add = |used: usize| used.checked_add(amount).filter(|used| *used <= limit);
-        self.used.fetch_update(SeqCst, SeqCst, add).is_ok()
+        self.used.try_update(SeqCst, SeqCst, add).is_ok()
     }
 }
 

@@ -232,7 +232,7 @@ impl<'a> Key<'a> {
 }
 
 /// A key that is being encoded. Most fit on the stack.
-type KeyBuffer = SmallVec<[u8; 128]>;
+type KeyBuffer = SmallVec<u8, 128>;
 
 /// A field of a key, and how it is stored.
 trait KeyField<'a>: Sized {
@@ -247,7 +247,7 @@ struct Terminated<'a>(&'a str);
 
 impl<'a> KeyField<'a> for Terminated<'a> {
     fn put(self, key: &mut KeyBuffer) {
-        key.extend_from_slice(self.0.as_bytes());
+        key.extend_from_slice_copy(self.0.as_bytes());
         key.push(0);
     }
 
@@ -261,7 +261,7 @@ impl<'a> KeyField<'a> for Terminated<'a> {
 
 impl<'a> KeyField<'a> for &'a str {
     fn put(self, key: &mut KeyBuffer) {
-        key.extend_from_slice(self.as_bytes());
+        key.extend_from_slice_copy(self.as_bytes());
     }
 
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
@@ -271,7 +271,7 @@ impl<'a> KeyField<'a> for &'a str {
 
 impl<'a> KeyField<'a> for &'a [u8] {
     fn put(self, key: &mut KeyBuffer) {
-        key.extend_from_slice(self);
+        key.extend_from_slice_copy(self);
     }
 
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
@@ -291,7 +291,7 @@ impl KeyField<'_> for u8 {
 
 impl KeyField<'_> for GroupId {
     fn put(self, key: &mut KeyBuffer) {
-        key.extend_from_slice(&self.0.to_be_bytes());
+        key.extend_from_slice_copy(&self.0.to_be_bytes());
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
@@ -301,7 +301,7 @@ impl KeyField<'_> for GroupId {
 
 impl KeyField<'_> for u64 {
     fn put(self, key: &mut KeyBuffer) {
-        key.extend_from_slice(&self.to_be_bytes());
+        key.extend_from_slice_copy(&self.to_be_bytes());
     }
 
     fn take(rest: &mut &[u8]) -> Option<Self> {
@@ -389,7 +389,7 @@ impl KeyRange {
     /// All rows of all generations of a group.
     #[must_use]
     pub fn group(group: GroupId) -> Self {
-        let mut prefix = KeyBuffer::from_slice(&[ROWS]);
+        let mut prefix = KeyBuffer::from([ROWS]);
         group.put(&mut prefix);
         Self::of_prefix(Bytes::copy_from_slice(&prefix))
     }

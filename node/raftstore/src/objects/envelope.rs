@@ -10,6 +10,7 @@
 //! ```
 
 use bytes::{Buf, Bytes};
+use node_model::stream::versioned::explain;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -54,7 +55,7 @@ pub enum BadObject {
 impl Kind {
     /// The envelope with this head.
     pub fn seal(self, head: &impl Serialize) -> Bytes {
-        let encoded = postcard::to_stdvec(head).expect("plain data in memory always serialises");
+        let encoded = postcard::to_vec(head).expect("plain data in memory always serialises");
         let mut sealed = Vec::with_capacity(HEADER_BYTES as usize + encoded.len());
         sealed.extend(self.magic);
         sealed.push(self.version);
@@ -113,5 +114,5 @@ pub(crate) fn decode_head<T: DeserializeOwned>(bytes: &[u8], crc32c: u32) -> Res
     if crc32c::crc32c(bytes) != crc32c {
         return Err(BadObject::Damaged("header checksum mismatch".into()));
     }
-    postcard::from_bytes(bytes).map_err(|error| BadObject::Damaged(error.to_string()))
+    postcard::from_bytes(bytes).map_err(|error| BadObject::Damaged(explain(error).to_owned()))
 }

@@ -79,7 +79,7 @@ pub(super) struct PrefixNews {
 }
 
 fn encode(value: &impl Serialize) -> Bytes {
-    let encoded = postcard::to_stdvec(value);
+    let encoded = postcard::to_vec(value);
     encoded.expect("postcard encodes every value with known lengths").into()
 }
 

@@ -66,7 +66,7 @@ impl<'de> Deserialize<'de> for WireRow {
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {
-    let encoded = postcard::to_stdvec(value);
+    let encoded = postcard::to_vec(value);
     encoded.expect("queries and their outputs have known lengths").into()
 }
 

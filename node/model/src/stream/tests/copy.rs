@@ -262,7 +262,7 @@ fn an_import_and_its_origin_keep_their_formats() {
         .finishing(|finish| (finish.created_at_ms, finish.last_write_at_ms, finish.last_use_at_ms) = (6, 7, 8));
     let op = b"\x14\x01\x01\x02\x06\0\x01\x01\x03\x01\x01p\x04\x05\0\0\0\x01\0\0\0\0\0\x06\x07\x08\0";
     assert_eq!(
-        (command.log_format(), postcard::to_stdvec(&command.op).unwrap()),
+        (command.log_format(), postcard::to_vec(&command.op).unwrap()),
         (12, op.to_vec())
     );
 

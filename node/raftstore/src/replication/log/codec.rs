@@ -7,6 +7,7 @@
 //! of the record. This format is on disks: a change needs a new version.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use node_model::stream::versioned::explain;
 use node_model::stream::{BadFormat, Command, versioned};
 use openraft::entry::RaftEntry;
 
@@ -62,7 +63,7 @@ impl EntryEncoder {
             Payload::Blank => (BLANK, &[], Bytes::new()),
             Payload::Normal(envelope) => (COMMAND, &envelope.meta, envelope.body.clone()),
             Payload::Membership(membership) => {
-                owned = postcard::to_stdvec(&membership.shape()).expect("plain data in memory always serialises");
+                owned = postcard::to_vec(&membership.shape()).expect("plain data in memory always serialises");
                 (MEMBERSHIP, &owned, Bytes::new())
             }
         };
@@ -105,7 +106,8 @@ pub(crate) fn decode_entry(bytes: &Bytes) -> Result<Entry, BadFormat> {
             body: bytes.slice(meta_end..),
         }),
         MEMBERSHIP => {
-            let shape = postcard::from_bytes(&bytes[head_len..meta_end]).map_err(|error| bad(error.to_string()))?;
+            let shape =
+                postcard::from_bytes(&bytes[head_len..meta_end]).map_err(|error| bad(explain(error).to_owned()))?;
             Payload::Membership(Membership::from_shape(shape).map_err(|error| bad(error.to_string()))?)
         }
         other => return Err(bad(format!("unknown kind {other}"))),

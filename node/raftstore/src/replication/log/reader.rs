@@ -200,7 +200,7 @@ impl RaftLogReader<Types> for LogReader {
         let state = self.log.state();
         // Entries outside the log are no error: the state machine rejects a gap.
         let ids = (from.max(state.first)..to).map_while(|index| Some(log_id(state.slot(index)?.term, index)));
-        let ids: SmallVec<[LogId; 16]> = ids.collect();
+        let ids: SmallVec<LogId, 16> = ids.collect();
         stream::iter(ids.into_iter().map(|id| Ok(Entry::new_blank(id))))
     }
 }

@@ -4,6 +4,7 @@
 //! Interleaved with other fields they hardly compress, because zstd has one code table for all bytes of a block. So
 //! each is a column of small numbers, which is compressed on its own.
 
+use node_model::stream::versioned::explain;
 use node_model::stream::{BadFormat, FrameLen};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -48,7 +49,7 @@ enum Column {
 
 impl Column {
     fn encode(numbers: &[impl Serialize], encoder: &mut Encoder) -> Self {
-        let plain = postcard::to_stdvec(numbers).expect("plain data in memory always serialises");
+        let plain = postcard::to_vec(numbers).expect("plain data in memory always serialises");
         match encoder.compress(&plain) {
             Some(frame) => Self::Compressed {
                 len: plain.len() as u32,
@@ -70,7 +71,7 @@ impl Column {
                 plain
             }
         };
-        postcard::from_bytes(&plain).map_err(|error| damaged(WHAT, error))
+        postcard::from_bytes(&plain).map_err(|error| damaged(WHAT, explain(error)))
     }
 }
 

@@ -290,7 +290,7 @@ impl Appended {
     pub(crate) fn decode(payload: &[u8]) -> Result<Self, BadFormat> {
         const WHAT: &str = "AppendEntries response";
         let taken = postcard::take_from_bytes(strip_version(WHAT, VERSION, payload)?);
-        let (response, rest) = taken.map_err(|error| damaged(WHAT, error))?;
+        let (response, rest) = taken.map_err(|error| damaged(WHAT, versioned::explain(error)))?;
         Ok(Self {
             response,
             may_delay_commits: rest.first() == Some(&1),
@@ -300,10 +300,10 @@ impl Appended {
 
 /// Encodes a request: a head, then a tail.
 pub(crate) fn encode(head: &impl Serialize, mut tail: Vec<Bytes>) -> Vec<Bytes> {
-    let head: SmallVec<[u8; SHORT]> =
-        postcard::to_extend(head, SmallVec::new()).expect("plain data in memory always serialises");
+    let mut encoded = SmallVec::<u8, SHORT>::new();
+    postcard::to_extend(head, &mut encoded).expect("plain data in memory always serialises");
     // postcard prefixes bytes with their length as a varint.
-    tail.insert(0, versioned::encode(VERSION, &&head[..]).into());
+    tail.insert(0, versioned::encode(VERSION, &&encoded[..]).into());
     tail
 }
 
@@ -315,7 +315,7 @@ pub(crate) fn decode<T: DeserializeOwned>(what: &'static str, payload: &Bytes) -
     let mut rest = strip_version(what, VERSION, payload)?;
     let len = take_varint(&mut rest).filter(|len| *len <= rest.len() as u64);
     let len = len.ok_or_else(|| damaged(what, "truncated"))? as usize;
-    let head = postcard::from_bytes(&rest[..len]).map_err(|error| damaged(what, error))?;
+    let head = postcard::from_bytes(&rest[..len]).map_err(|error| damaged(what, versioned::explain(error)))?;
     let tail_at = payload.len() - rest.len() + len;
     Ok((head, payload.slice(tail_at..)))
 }
@@ -330,7 +330,8 @@ pub(crate) fn encode_answer(answer: &impl Serialize) -> Vec<Bytes> {
 /// # Errors
 /// When it is of an unknown version or makes no sense.
 pub(crate) fn decode_answer<T: DeserializeOwned>(what: &'static str, payload: &[u8]) -> Result<T, BadFormat> {
-    postcard::from_bytes(strip_version(what, VERSION, payload)?).map_err(|error| damaged(what, error))
+    postcard::from_bytes(strip_version(what, VERSION, payload)?)
+        .map_err(|error| damaged(what, versioned::explain(error)))
 }
 
 #[cfg(test)]

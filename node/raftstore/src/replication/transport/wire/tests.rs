@@ -290,8 +290,8 @@ fn the_first_piece_keeps_its_format() {
         77_u64,
         1_000_u64,
     );
-    let piece = postcard::to_stdvec(&PieceContent::Begin(position)).unwrap();
-    assert_eq!(piece, postcard::to_stdvec(&fields).unwrap());
+    let piece = postcard::to_vec(&PieceContent::Begin(position)).unwrap();
+    assert_eq!(piece, postcard::to_vec(&fields).unwrap());
 }
 
 #[test]
