@@ -16,8 +16,8 @@ jobs:
       matrix:
         # On Linux, the container determines the oldest glibc on which the packages run.
         include:
-          - { platform: linux-x86_64, runner: ubuntu-24.04, container: "rust:1.95-bookworm" }
-          - { platform: linux-arm64, runner: ubuntu-24.04-arm, container: "rust:1.95-bookworm" }
+          - { platform: linux-x86_64, runner: ubuntu-24.04, container: "rust:1.100-bookworm" }
+          - { platform: linux-arm64, runner: ubuntu-24.04-arm, container: "rust:1.100-bookworm" }
           - { platform: macos-x86_64, runner: macos-15-intel }
           - { platform: macos-arm64, runner: macos-15 }
     runs-on: ${{ matrix.runner }}
@@ -29,10 +29,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - if: runner.os == 'macOS'
-        run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+        run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: ci/package
       - name: The wheel installs on glibc 2.34
         if: runner.os == 'Linux'

@@ -33,7 +33,6 @@ ENDINGS = {
 ANSWER = "".join(WORDS)
 GIVEN = {"prompt": "Why?", "MODEL": "mock"}
 # The newest AI SDK needs a newer Node.js than the client does.
-NODE = os.environ["SDK_NODE"]
 # Only ends a test that hangs.
 TIMEOUT = 300
 
@@ -89,7 +88,7 @@ async def run_javascript(recipe, url, stream, resources):
           console.log("failed:", error.message);
         }}"""
     process = await asyncio.create_subprocess_exec(
-        NODE, "--input-type=module", "-e", program, stdin=PIPE, stdout=PIPE
+        "node", "--input-type=module", "-e", program, stdin=PIPE, stdout=PIPE
     )
 
     @resources.push_async_callback
@@ -148,11 +147,11 @@ def test_both_clients_have_the_documented_finish_reasons():
     [section] = [section for section in SECTIONS if section.startswith("Finish reasons")]
     rows = [line for line in section.splitlines() if line.startswith("|")]
     program = 'import { FAILURES } from "./client/dist/finish_reasons.js"; console.log(...FAILURES)'
-    in_typescript = check_output([NODE, "--input-type=module", "-e", program], text=True).split()
+    in_typescript = check_output(["node", "--input-type=module", "-e", program], text=True).split()
     assert set(re.findall(r"`(\w+)`", "".join(rows))) == _finish_reasons.FAILURES == set(in_typescript)
 
 
 def test_adapter_and_transport_of_the_ai_sdk(url):
     # At once, because the tests of the transport mostly wait.
-    runner = [NODE, "--test", "--test-concurrency=2", "--test-reporter=spec"]
+    runner = ["node", "--test", "--test-concurrency=2", "--test-reporter=spec"]
     check_call([*runner, "ai-sdk.test.mjs", "use-chat.test.mjs"], env=os.environ | {"URL": url}, timeout=TIMEOUT)

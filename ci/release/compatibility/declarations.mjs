@@ -7,7 +7,8 @@ import { join, resolve } from "node:path";
 import process from "node:process";
 
 const [old, current] = process.argv.slice(2).map((directory) => resolve(directory));
-const ts = createRequire(join(current, "package.json"))("typescript");
+// The compiler of that release: its programs were written for it, and TypeScript 7 lacks this API.
+const ts = createRequire(join(old, "package.json"))("typescript");
 const { options } = ts.convertCompilerOptionsFromJson(
   { strict: true, noEmit: true, skipLibCheck: true, target: "es2022", module: "nodenext", lib: ["es2022", "dom"], types: [] },
   current,
