@@ -73,7 +73,7 @@ fn read(path: &Path) -> io::Result<(HeaderValue, bool)> {
 fn parse(text: &str) -> io::Result<Option<HeaderValue>> {
     let token = text.trim_start_matches('\u{feff}').trim();
     let header = HeaderValue::try_from(format!("Bearer {token}"));
-    let mut header = header.map_err(|_| io::Error::other("contains control characters"))?;
+    let mut header = header.map_err(|_| io::Error::other("contains characters other than printable ASCII"))?;
     header.set_sensitive(true);
     Ok((!token.is_empty()).then_some(header))
 }

@@ -144,7 +144,8 @@ impl Producer<'_> {
     async fn send(&self, append: &Append) -> Attempt {
         let request = Request::post(self.target)
             .header("content-type", self.content_type)
-            .header("producer-id", &self.id)
+            // An id may be any UTF-8, which `http` accepts only as bytes.
+            .header("producer-id", self.id.as_bytes())
             .header("producer-epoch", self.epoch)
             .header("producer-seq", append.seq);
         self.server.call(request, append.chunk.body.clone()).await

@@ -234,6 +234,17 @@ fn a_large_input_is_appended_in_pieces_and_stored_once() {
 }
 
 #[test]
+fn a_producer_id_need_not_be_ascii() {
+    with_server(async |server| {
+        server.succeed("create raw", b"").await;
+        for _ in 0..2 {
+            server.succeed("append raw --producer zoë", b"once").await;
+        }
+        assert_eq!(server.succeed("read raw", b"").await, b"once");
+    });
+}
+
+#[test]
 fn a_closed_output_is_no_failure() {
     struct Closed;
     impl Write for Closed {

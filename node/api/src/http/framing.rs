@@ -80,7 +80,7 @@ mod tests {
             request = request.header(header::HOST, "x");
         }
         for value in values {
-            request = request.header(&name, *value);
+            request = request.header(&name, value.as_bytes());
         }
         let (head, ()) = request.body(()).unwrap().into_parts();
         check(&head).err().map_or(200, |error| error.status.as_u16())

@@ -12,7 +12,7 @@ use super::{
     errors::{ApiError, ErrorCode},
     headers::{
         PRODUCER_EPOCH, PRODUCER_EXPECTED_SEQ, PRODUCER_RECEIVED_SEQ, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION,
-        STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, closed_headers, value,
+        STREAM_NEXT_OFFSET, STREAM_SNAPSHOT_OFFSET, closed_headers, in_ascii, value,
     },
 };
 
@@ -344,7 +344,7 @@ fn url_at(node: &str, head: &Parts) -> String {
         "http"
     };
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
-    format!("{scheme}://{node}{target}")
+    format!("{scheme}://{node}{}", in_ascii(target))
 }
 
 /// The error for a write without an outcome.
@@ -441,5 +441,12 @@ mod tests {
         assert_eq!(url_at("n2:4437", &head), "http://n2:4437/a/b?c");
         head.extensions.insert(ConnectionInfo { is_encrypted: true });
         assert_eq!(url_at("n2:4437", &head), "https://n2:4437/a/b?c");
+    }
+
+    #[test]
+    fn a_redirect_encodes_a_target_that_was_sent_as_utf_8() {
+        let (head, ()) = http::Request::post("/a/é%20?c=ü").body(()).unwrap().into_parts();
+        let location = HeaderValue::try_from(url_at("n2:4437", &head)).unwrap();
+        assert_eq!(location, "http://n2:4437/a/%C3%A9%20?c=%C3%BC");
     }
 }

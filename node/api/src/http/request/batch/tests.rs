@@ -30,7 +30,7 @@ fn parse(body: impl AsRef<[u8]>) -> Result<Vec<Result<Item, ApiError>>, ApiError
 fn single(method: &str, headers: &[(&str, &str)]) -> Result<Box<Write>, ApiError> {
     let mut request = http::Request::builder().method(method).uri("/v1/stream/a/b");
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     let (head, ()) = request.body(()).unwrap().into_parts();
     match super::super::parse(&head, &Config::default())? {
