@@ -198,7 +198,12 @@ impl BucketAddress {
         use io::ErrorKind::{InvalidInput, Other, PermissionDenied, TimedOut};
         let (endpoint, why) = (&self.endpoint, with_causes(error));
         match causes(error).find_map(|cause| cause.downcast_ref()) {
-            Some(CredentialsError::ProviderError(_) | CredentialsError::ProviderTimedOut(_)) => {
+            Some(
+                CredentialsError::ProviderError(_)
+                | CredentialsError::ProviderTimedOut(_)
+                | CredentialsError::NonRecoverable(_)
+                | CredentialsError::SourceExpired(_),
+            ) => {
                 let text = format!("the credentials provider is unreachable or failed ({why})");
                 return (Other, text);
             }

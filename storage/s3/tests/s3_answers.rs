@@ -405,16 +405,16 @@ async fn a_configuration_without_a_timer_is_refused() {
     assert!(error.to_string().contains("no timer"), "{error}");
 }
 
-#[tokio::test]
-async fn the_error_for_missing_credentials_names_their_sources() {
+/// The error of a request whose provider of credentials fails in this way.
+async fn error_of_provider(failure: fn() -> CredentialsError) -> io::Error {
     #[derive(Debug)]
-    struct NoCredentials;
-    impl ProvideCredentials for NoCredentials {
+    struct Failing(fn() -> CredentialsError);
+    impl ProvideCredentials for Failing {
         fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
         where
             Self: 'a,
         {
-            future::ProvideCredentials::ready(Err(CredentialsError::not_loaded_no_source()))
+            future::ProvideCredentials::ready(Err(self.0()))
         }
     }
     let fake = ScriptedStore::new(|_, _| answer("200 OK", "", "")).await;
@@ -423,12 +423,36 @@ async fn the_error_for_missing_credentials_names_their_sources() {
         secret_access_key: None,
         ..fake.options()
     };
-    let config = outside(&Counting::default()).credentials_provider(NoCredentials);
+    let config = outside(&Counting::default()).credentials_provider(Failing(failure));
     let cold = S3ColdStore::with_config(options, config).unwrap();
     let error = io_error(cold.list("", None, 1).await.unwrap_err());
+    assert!(fake.requests().is_empty());
+    error
+}
+
+#[tokio::test]
+async fn the_error_for_missing_credentials_names_their_sources() {
+    let error = error_of_provider(CredentialsError::not_loaded_no_source).await;
     assert_eq!(error.kind(), io::ErrorKind::PermissionDenied, "{error}");
     assert!(error.to_string().contains("AWS_ACCESS_KEY_ID"), "{error}");
-    assert!(fake.requests().is_empty());
+}
+
+#[tokio::test]
+async fn a_provider_that_refuses_is_not_reported_as_missing_credentials() {
+    let failures: [fn() -> CredentialsError; 3] = [
+        || CredentialsError::provider_error("the cause"),
+        || CredentialsError::non_recoverable("the cause"),
+        || CredentialsError::source_expired("the cause"),
+    ];
+    for failure in failures {
+        let error = error_of_provider(failure).await;
+        let text = error.to_string();
+        assert_eq!(error.kind(), io::ErrorKind::Other, "{text}");
+        assert!(
+            text.contains("unreachable or failed") && text.contains("the cause"),
+            "{text}"
+        );
+    }
 }
 
 /// A response to ListObjectsV2. Its continuation token is the number of the next key.
