@@ -11,6 +11,8 @@ mod demo;
 mod examples;
 mod golden;
 mod init;
+#[cfg(target_os = "linux")]
+mod memory;
 mod names;
 mod privacy;
 mod recovery;
