@@ -32,7 +32,6 @@ ENDINGS = {
 }
 ANSWER = "".join(WORDS)
 GIVEN = {"prompt": "Why?", "MODEL": "mock"}
-# The newest AI SDK needs a newer Node.js than the client does.
 # Only ends a test that hangs.
 TIMEOUT = 300
 

@@ -43,8 +43,7 @@ With the default number of seeds, the result is compared with ci/xtask/src/cover
 fails if no seed reaches a function that is not listed, or many seeds reach one that is. Every change shifts the
 seeds, so the list also has the functions that only a few seeds reach.
 
-It uses llvm-cov 19 or later from `rustup component add llvm-tools` or from the PATH, and otherwise installs it with
-micromamba.";
+It needs the llvm-cov of the compiler's version of LLVM, and installs it with rustup if it is missing.";
 
 /// The command line.
 #[derive(clap::Args)]
