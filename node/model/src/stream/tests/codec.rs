@@ -545,3 +545,19 @@ fn truncated_commands_and_other_versions_are_refused() {
     longer.push(0);
     assert!(Command::decode(&longer, Bytes::new()).is_err());
 }
+
+#[test]
+fn an_undecodable_value_is_explained_in_words() {
+    use crate::stream::versioned;
+
+    let cases: [(&[u8], &str); 4] = [
+        (&[1, 5, 1], "truncated"),
+        (&[1, 0xff, 0xff, 0xff, 0xff], "invalid number"),
+        (&[1, 5, 2], "invalid flag"),
+        (&[1, 5, 1, 1, 0xff], "invalid UTF-8"),
+    ];
+    for (bytes, because) in cases {
+        let error = versioned::decode::<(u16, bool, String)>("row", 1, bytes).unwrap_err();
+        assert_eq!(error.to_string(), format!("row: {because}"));
+    }
+}
