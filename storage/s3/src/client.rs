@@ -27,8 +27,8 @@ use super::options::S3Options;
 /// The region that most other stores than AWS accept.
 const REGION_ANY: &str = "us-east-1";
 
-/// The defaults of the SDK. Later versions shorten the pauses between attempts, and after a failed refresh of credentials
-/// do not ask their provider for a minute or more, which would stop cold reads and backups for that long.
+/// The defaults of the SDK. Later versions shorten the pauses between attempts, and after a failed refresh of
+/// credentials do not ask their provider for a minute or more, which would stop cold reads and backups for that long.
 #[expect(deprecated, reason = "every version but the latest is")]
 fn behavior() -> BehaviorVersion {
     BehaviorVersion::v2026_01_12()

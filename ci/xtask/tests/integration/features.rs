@@ -10,8 +10,8 @@ use std::{
     process::Command,
 };
 
-/// Features that the program cannot depend on. Lints forbid the use of tokio's, and the task runner has its own build of proc-macro2
-/// and syn. Only ring uses version 0.2 of getrandom.
+/// Features that the program cannot depend on. Lints forbid the use of tokio's, and the task runner has its own
+/// build of proc-macro2 and syn. Only ring uses version 0.2 of getrandom.
 const TEST_ONLY: [(&str, &str); 6] = [
     ("getrandom", "std"),
     ("tokio", "io-std"),
