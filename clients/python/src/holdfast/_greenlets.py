@@ -3,6 +3,9 @@
 A loop then shares its native thread with the application. A native thread of its own is no alternative: handlers
 and log handlers use gevent's sockets, which belong to one thread. If gevent leaves threads native, so are the client's,
 and `_inbox` lets the greenlets of the application wait for them.
+
+Those native threads never wait in gevent's hub for their next task. At its exit, Python ends a daemon thread by
+unwinding its stack. That of a greenlet, such as the hub, begins with overwritten frames, so the process would crash.
 """
 
 import asyncio
@@ -82,6 +85,18 @@ def require_cooperative(loop: asyncio.AbstractEventLoop) -> None:
 
 def _gevent_selector() -> Any:
     return importlib.import_module("gevent.selectors").GeventSelector
+
+
+def native_selector() -> selectors.BaseSelector:
+    """Returns a selector that does not wait through gevent, whether or not `select` is patched."""
+    if not _is_patched("select"):
+        return selectors.DefaultSelector()
+
+    # gevent removes what the selectors for epoll and kqueue need.
+    class NativeSelector(selectors.PollSelector):
+        _selector_cls = sys.modules["gevent.monkey"].get_original("select", "poll")
+
+    return NativeSelector()
 
 
 def new_loop() -> asyncio.AbstractEventLoop:

@@ -55,6 +55,10 @@ class Inbox(Generic[T]):
         except queue.Empty:
             return None
 
+    def get_without_yielding(self) -> T:
+        """For an idle native thread of the client, which must stay out of gevent's hub: see `_greenlets`."""
+        return self._items.get()
+
     def _yield_until_filled(self, hub: Any, timeout: float | None) -> None:
         filled = importlib.import_module("gevent.event").Event()
         loop = hub.loop

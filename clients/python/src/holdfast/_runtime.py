@@ -62,7 +62,7 @@ class _DaemonThreads(ThreadPoolExecutor):
                 self._call_next(calls)
 
     def _call_next(self, calls: Inbox[_Task]) -> None:
-        call = calls.get()
+        call = calls.get() if _greenlets.are_threads_green() else calls.get_without_yielding()
         assert call, "the wait has no timeout"
         future, function = call
         try:
@@ -99,7 +99,7 @@ def _standard_loop() -> asyncio.AbstractEventLoop:
     """Ignores the application's policy: other loops, such as uvloop, lack options that `Connection` uses."""
     if sys.platform == "win32":
         return asyncio.ProactorEventLoop()
-    return asyncio.SelectorEventLoop()
+    return asyncio.SelectorEventLoop(_greenlets.native_selector())
 
 
 def _run_loop_thread(threads: dict[int, _LoopThread], started: Promise[None]) -> None:

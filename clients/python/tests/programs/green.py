@@ -123,8 +123,17 @@ def main() -> None:
         # Otherwise both processes share the descriptors of gevent's hub.
         gevent.reinit()
     relay(f"{name}/forked{child}", blocking_source)
-    assert not child or os.waitpid(child, 0)[1] == 0
+    status = os.waitpid(child, 0)[1] if child else 0
+    assert status == 0, f"the child has exited with {os.waitstatus_to_exitcode(status)}"
     client.close()
+
+    if not monkey.is_module_patched("threading"):
+        # A daemon thread that is in gevent's hub may crash the exit. The pause lets each become idle.
+        gevent.sleep(0.1)
+        frames = sys._current_frames()
+        own = [thread for thread in threading.enumerate() if thread.name.startswith("holdfast-")]
+        in_hub = [thread.name for thread in own if frames[thread.ident].f_globals["__name__"] == "gevent.hub"]
+        assert own and not in_hub, in_hub
 
 
 main()
