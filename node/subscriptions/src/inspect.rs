@@ -31,7 +31,7 @@ use super::{
 /// Groups that are asked for their subscriptions at once.
 const GROUPS_AT_ONCE: Quantum = Quantum::new(1..=4);
 
-/// How long a list waits for a group's leader, and then for any of its replicas.
+/// The longest time that a list waits for a group's leader, and then for any of its replicas.
 const GROUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A page of subscriptions in any phase, by id.
@@ -141,7 +141,11 @@ impl Subscriptions {
         self.require_upgrade().await?;
         let mut views = Vec::new();
         let mut unavailable = Vec::new();
-        let group_deadline = || deadline.min(Instant::now() + GROUP_TIMEOUT);
+        // Half of the remaining time is kept for the groups that are available.
+        let group_deadline = || {
+            let now = Instant::now();
+            now + GROUP_TIMEOUT.min(deadline.saturating_duration_since(now) / 2)
+        };
         let barriers = self
             .router
             .groups()
