@@ -13,6 +13,7 @@ from typing import cast
 import h11
 import httpx
 
+from ._greenlets import native_poll
 from ._runtime import spawn
 
 # The timeout applies to each piece of an upload.
@@ -260,6 +261,6 @@ def _is_readable(descriptor: int) -> bool:
     # `select` fails for descriptors above 1023, except on Windows, which has no `poll`.
     if not hasattr(select, "poll"):
         return bool(select.select([descriptor], [], [], 0)[0])
-    poll = select.poll()
+    poll = native_poll()
     poll.register(descriptor, select.POLLIN)
     return bool(poll.poll(0))

@@ -6,16 +6,18 @@ and `_inbox` lets the greenlets of the application wait for them.
 
 Those native threads never wait in gevent's hub for their next task. At its exit, Python ends a daemon thread by
 unwinding its stack. That of a greenlet, such as the hub, begins with overwritten frames, so the process would crash.
+httpx still passes through the hub when it reuses a connection, but only while a request is in flight.
 """
 
 import asyncio
 import importlib
 import os
+import select
 import selectors
 import sys
 import threading
 import weakref
-from collections.abc import Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple, TypeVar
 
@@ -87,6 +89,14 @@ def _gevent_selector() -> Any:
     return importlib.import_module("gevent.selectors").GeventSelector
 
 
+def native_poll() -> "select.poll":
+    """gevent's replacement switches to the hub, even for a timeout of zero."""
+    poll: Callable[[], select.poll] = select.poll
+    if _is_patched("select"):
+        poll = sys.modules["gevent.monkey"].get_original("select", "poll")
+    return poll()
+
+
 def native_selector() -> selectors.BaseSelector:
     """Returns a selector that does not wait through gevent, whether or not `select` is patched."""
     if not _is_patched("select"):
@@ -94,7 +104,7 @@ def native_selector() -> selectors.BaseSelector:
 
     # gevent removes what the selectors for epoll and kqueue need.
     class NativeSelector(selectors.PollSelector):
-        _selector_cls = sys.modules["gevent.monkey"].get_original("select", "poll")
+        _selector_cls = staticmethod(native_poll)
 
     return NativeSelector()
 

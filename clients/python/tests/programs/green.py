@@ -26,8 +26,10 @@ def main() -> None:
     import threading
 
     import gevent
+    import greenlet
 
     from holdfast import AsyncHoldfast, Holdfast, HoldfastError, Job, Message
+    from holdfast._runtime import io_loop
 
     client = Holdfast(url)
     # As in `gunicorn --preload`.
@@ -38,6 +40,15 @@ def main() -> None:
     client.respond(name, ["question"], content_type="application/json")
     patch("after the first call")
     client.stream(name).info()
+
+    if not monkey.is_module_patched("threading"):
+        # Writes may continue in the background, so they must keep the I/O thread out of gevent's hub: see below.
+        switches, log = [], client.stream(f"{name}-log")
+        log.create()
+        log.append(1)
+        io_loop().call_soon_threadsafe(greenlet.settrace, lambda *switch: switches.append(switch))
+        log.append(2)
+        assert not switches
 
     def query(value: str) -> str:
         gevent.sleep(0.001)
