@@ -1,11 +1,25 @@
 //! Links the existing streams of a pattern, for a subscription that starts with existing data.
 
-use net::rt::Instant;
+use std::time::Duration;
+
+use net::rt::{self, Instant};
 use node_model::stream::subscription::{Action, Backfill, ControlAction, Observation, SnapshotEntry, SubscriptionId};
 
 use super::{Subscriptions, error::SubscriptionError};
 
+/// How long a request links existing streams before it leaves the rest to the leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Subscriptions {
+    /// Links existing streams for a request, so that its client can usually claim them at once. This may take until the
+    /// deadline, so no step that the response needs may follow it.
+    pub async fn link_existing(&self, id: &SubscriptionId, deadline: Instant) {
+        let linking = Box::pin(self.backfill(id, || deadline));
+        if !matches!(rt::timeout(REQUEST_TIMEOUT, linking).await, Ok(Ok(()))) {
+            tracing::debug!(subscription = %id, "existing streams will be linked in the background");
+        }
+    }
+
     /// Links the remaining streams. `deadline` gives that of each page. The position is replicated, so a request and
     /// the leader may both do this.
     pub(super) async fn backfill(

@@ -22,9 +22,6 @@ use super::{Subscriptions, error::SubscriptionError, queries::Registrations};
 /// How long a request waits for a cleanup that does not change its response, but frees capacity for the next request.
 const CLEANUP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long a request links existing streams before it leaves the rest to the leader.
-const BACKFILL_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// The pause between attempts to create a subscription whose predecessor is still being deleted.
 const DELETING_PAUSE: Duration = Duration::from_millis(25);
 
@@ -133,12 +130,6 @@ impl Subscriptions {
         drop(turn);
         let activated = self.activate(id, incarnation, deadline).await;
         self.conclude(id, activated, deadline).await?;
-        if triggers.existing_data {
-            let linking = Box::pin(self.backfill(id, || deadline));
-            if !matches!(rt::timeout(BACKFILL_TIMEOUT, linking).await, Ok(Ok(()))) {
-                tracing::debug!(subscription = %id, "existing streams will be linked in the background");
-            }
-        }
         Ok(is_new)
     }
 

@@ -7,12 +7,13 @@ use http::Request;
 use net::rt;
 use scenarios::actor::request;
 use scenarios::directed::DirectedTest;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sim::cluster::Shape;
 
 const EDGE: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(1);
 const PART_BYTES: usize = 1024;
+const JSON: (&str, &str) = ("content-type", "application/json");
 
 fn with_edge(shape: &mut Shape) {
     crate::shapes::with_edge(shape);
@@ -64,6 +65,34 @@ fn a_snapshot_upload_that_makes_progress_may_outlast_the_deadline() {
         t.inject_written("slow-link n4 to n1,n2,n3 by 50ms jitter 0ms");
         t.succeed(EDGE, publish("existing", 20 * PART_BYTES)).await;
     });
+}
+
+/// Linking the existing streams takes one more log entry, which the leader of the group can also write later.
+#[test]
+fn linking_existing_streams_leaves_time_for_the_response() {
+    let statuses = |start: &'static str| {
+        let test = DirectedTest::seed(0xdead).set(|shape| shape.config.http.request_deadline = DEADLINE);
+        test.run(move |t| async move {
+            let leader = t.leader();
+            t.succeed(leader, append_or_create("jobs/existing")).await;
+            t.succeed(leader, request("PUT /v1/stream/wake", &[JSON], "")).await;
+            let mut statuses = Vec::new();
+            for round in 0..7 {
+                t.inject_written("slow-link n1,n2,n3 by 20ms jitter 0ms");
+                let config = json!({ "type": "pull-wake", "wake_stream": "wake", "pattern": "jobs/*", "start": start });
+                let line = format!("PUT /v1/stream/__ds/subscriptions/s{round}");
+                statuses.push(t.status(leader, request(&line, &[JSON], config.to_string())).await);
+                t.pass_ms(5000).await;
+            }
+            statuses
+        })
+    };
+    let without_linking = statuses("now");
+    assert!(
+        matches!(without_linking[..], [Some(201), .., Some(504)]),
+        "{without_linking:?}"
+    );
+    assert_eq!(statuses("earliest"), without_linking);
 }
 
 /// Each node has replicas of other groups, and reads the rest from its peers.

@@ -16,6 +16,7 @@ mod views;
 mod worker;
 
 use bytes::Bytes;
+use futures_util::future::join;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use http_body::Body;
 use node_dataplane::admin_api::Rotation;
@@ -122,8 +123,15 @@ async fn create(
     let quota = quota(cx, context, id);
     let created = subscriptions.create(id, new, quota.as_ref(), cx.deadline());
     let is_new = created.await.map_err(|error| errors::failed(error, head))?;
+    let linking = async {
+        if triggers.existing_data {
+            subscriptions.link_existing(id, cx.deadline()).await;
+        }
+    };
+    // The description shows a stream as its link will be, so it need not wait for the links.
+    let (description, ()) = join(subscriptions.describe(id, None, cx.deadline()), linking).await;
     // Any other error would claim that nothing was stored.
-    let description = subscriptions.describe(id, None, cx.deadline()).await.map_err(|error| {
+    let description = description.map_err(|error| {
         ErrorCode::OutcomeUnknown.with_message(format!(
             "the subscription was stored, but could not be read back ({error}); repeat the request"
         ))
