@@ -3,29 +3,23 @@
 //! A stream that matches a pattern has no link until it is appended to. So a page of streams merges the links with a
 //! listing of the streams under the pattern's literal prefix.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use net::rt::{Instant, Quantum};
-use node_dataplane::service::{
-    ReadError, ReadFailure,
-    listing::{Listing, gather},
-    view::View,
-};
+use node_dataplane::service::{ReadError, ReadFailure, view::View};
 use node_model::ids::GroupId;
 use node_model::stream::{
-    REGISTRY_GROUP, StreamName, StreamRow, group_of,
-    subscription::{
-        BATCH_MAX, EntryDetails, Link, PageCursor, Secret, SnapshotEntry, Subscription, SubscriptionId,
-        SubscriptionRefusal,
-    },
+    StreamName,
+    subscription::{BATCH_MAX, Link, PageCursor, SnapshotEntry, Subscription, SubscriptionId, SubscriptionRefusal},
 };
 
 use super::{
     Subscriptions,
     error::SubscriptionError,
-    queries::{BucketNames, Changes, EXAMINED_MAX, Links, SubscriptionPage},
-    router::{Freshness, by_group},
+    matching::{Range, matching_streams},
+    queries::{Links, SubscriptionPage},
+    router::Freshness,
 };
 
 /// Groups that are asked for their subscriptions at once.
@@ -52,25 +46,6 @@ pub struct Description {
     pub next: Option<PageCursor>,
     /// For a webhook subscription: the key that signs now.
     pub key_id: Option<String>,
-}
-
-/// The streams of a range of names, from one source.
-#[derive(Default)]
-struct Range {
-    streams: BTreeMap<StreamName, SnapshotEntry>,
-    /// The last name of the range, if there may be streams after it.
-    end: Option<StreamName>,
-}
-
-impl Range {
-    /// The cursor of the next page. `end` may be any name that was examined, so it is never shown.
-    fn cursor(&self, secret: &Secret) -> Option<PageCursor> {
-        let end = self.end.as_ref()?;
-        Some(match self.streams.last_key_value() {
-            Some((last, _)) => PageCursor::Path(last.clone()),
-            None => PageCursor::seal(end, secret),
-        })
-    }
 }
 
 impl Subscriptions {
@@ -232,120 +207,6 @@ async fn subscriptions_in(view: &View, mut query: SubscriptionPage) -> Result<Ve
             return Ok(all);
         }
     }
-}
-
-/// The first streams after `after` that match a subscription's pattern, each as its link would be.
-async fn matching_streams(
-    views: &[(View, u64)],
-    subscription: &Subscription,
-    after: Option<&StreamName>,
-) -> Result<Range, ReadFailure> {
-    let mut range = Range::default();
-    let mut examined = 0;
-    for (bucket, prefix) in places(&views[REGISTRY_GROUP.index()].0, subscription, after).await? {
-        let mut listing = Listing {
-            prefix,
-            after: after
-                .filter(|name| name.bucket() == bucket)
-                .map(|name| name.name().to_owned()),
-            limit: BATCH_MAX,
-            local: false,
-            only: None,
-        };
-        loop {
-            let page = gather(views, &bucket, &listing).await?;
-            examined += page.streams.len().max(views.len());
-            let mut matching = Vec::new();
-            for (name, row) in page.streams {
-                let stream = StreamName::from_parts(&bucket, &name);
-                if subscription.config.matches(&stream) {
-                    matching.push((stream, row));
-                }
-                listing.after = Some(name);
-            }
-            for entry in unlinked(views, subscription, matching).await? {
-                range.streams.insert(entry.stream.clone(), entry);
-            }
-            let is_full = range.streams.len() + usize::from(page.has_more) > BATCH_MAX;
-            if is_full || examined >= EXAMINED_MAX {
-                // After a complete bucket, which may be empty, the next page begins with the next one.
-                let last = listing.after.filter(|_| page.has_more);
-                let last = last.unwrap_or_else(|| char::MAX.to_string());
-                range.end = Some(StreamName::from_parts(&bucket, &last));
-                return Ok(range);
-            }
-            if !page.has_more {
-                break;
-            }
-        }
-    }
-    Ok(range)
-}
-
-/// The buckets from that of `after` on in which a pattern may match, in order, each with a prefix of the names.
-async fn places(
-    registry: &View,
-    subscription: &Subscription,
-    after: Option<&StreamName>,
-) -> Result<BTreeMap<String, String>, ReadFailure> {
-    let pattern = subscription.config.pattern.as_ref();
-    let literal = pattern.map_or("", |pattern| pattern.literal_prefix());
-    let first = after.map(StreamName::bucket);
-    let mut places = BTreeMap::new();
-    if literal.is_empty() {
-        let after = first.map(str::to_owned);
-        let buckets = registry.query(BucketNames { after }).await?;
-        let buckets = buckets.into_iter().chain(first.map(str::to_owned));
-        places.extend(buckets.map(|bucket| (bucket, String::new())));
-    } else {
-        // One segment is both the name of a stream in the default bucket, and a bucket.
-        if let Ok(stream) = StreamName::flat(literal) {
-            // `users/1/*` need not examine `users/10`.
-            let separator = if subscription.config.matches(&stream) { "" } else { "/" };
-            places.insert(stream.bucket().to_owned(), format!("{}{separator}", stream.name()));
-        }
-        if !literal.contains('/') {
-            places.insert(literal.to_owned(), String::new());
-        }
-    }
-    places.retain(|bucket, _| Some(bucket.as_str()) >= first);
-    Ok(places)
-}
-
-/// Matching streams, if they have no links: the cursor of each is before its appends in the outbox, or else at its tail.
-async fn unlinked(
-    views: &[(View, u64)],
-    subscription: &Subscription,
-    matching: Vec<(StreamName, StreamRow)>,
-) -> Result<Vec<SnapshotEntry>, ReadFailure> {
-    let names = matching.iter().map(|(stream, _)| stream.clone());
-    let mut reads = Vec::new();
-    for (group, streams) in by_group(names, |stream| group_of(stream, views.len() as u32)) {
-        let subscription = subscription.reference();
-        reads.push(views[group.index()].0.query(Changes { subscription, streams }));
-    }
-    let mut changes = BTreeMap::new();
-    for found in join_all(reads).await {
-        changes.extend(found?);
-    }
-    let entry = |(stream, row): (StreamName, StreamRow)| {
-        let change = changes
-            .get(&stream)
-            .filter(|change| change.incarnation == row.incarnation);
-        let watched_from = change.map_or(row.tail, |change| change.from.min(row.tail));
-        SnapshotEntry {
-            acked: subscription.triggers().link_start(watched_from, row.inherited()),
-            stream,
-            incarnation: row.incarnation,
-            is_explicit: false,
-            tail: row.tail,
-            details: Some(EntryDetails {
-                failures: 0,
-                is_closed: subscription.triggers().closes && row.closed.is_some(),
-            }),
-        }
-    };
-    Ok(matching.into_iter().map(entry).collect())
 }
 
 /// One page from the matching streams and up to [`BATCH_MAX`] + 1 links of the same range.

@@ -8,6 +8,7 @@
 //! | `positions` | the cursors that copies, imports and extracts read and write |
 //! | `scheduler`, `jobs` | which tasks a group's leader runs, and when |
 //! | `watches`, `backfill` | installing, checking and removing watches; linking existing streams |
+//! | `matching` | finding the existing streams of a pattern |
 //! | `outbox` | notifying subscriptions of changed streams |
 //! | `wakes`, `timers` | issuing and expiring wakes; their timers while the time of a group stands still |
 //! | `unsent` | which webhooks this node may send |
@@ -32,6 +33,7 @@ pub mod keys;
 pub mod lease;
 mod lifecycle;
 mod lost_workers;
+mod matching;
 mod operator;
 mod outbox;
 mod payload;

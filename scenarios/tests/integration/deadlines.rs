@@ -95,6 +95,31 @@ fn linking_existing_streams_leaves_time_for_the_response() {
     assert_eq!(statuses("earliest"), without_linking);
 }
 
+/// An edge node has no replica, so each of its queries is a round trip. The deadline allows fewer than one per bucket.
+#[test]
+fn a_pattern_that_matches_in_many_buckets_is_described_within_the_deadline() {
+    const BUCKETS: usize = 40;
+    DirectedTest::seed(0xdead).set(with_edge).run(|t| async move {
+        let paths = Vec::from_iter((0..BUCKETS).map(|bucket| format!("bucket-{bucket:02}/job")));
+        for path in &paths {
+            t.succeed(EDGE, append_or_create(path)).await;
+        }
+        t.succeed(EDGE, request("PUT /v1/stream/wake", &[JSON], "")).await;
+        let config = json!({ "type": "pull-wake", "wake_stream": "wake", "pattern": "*/job" });
+        let put = request("PUT /v1/stream/__ds/subscriptions/s", &[JSON], config.to_string());
+        t.succeed(EDGE, put).await;
+        t.inject_written("slow-link n4 by 20ms jitter 0ms");
+        let get = request("GET /v1/stream/__ds/subscriptions/s", &[], "");
+        let page: Value = serde_json::from_slice(t.succeed(EDGE, get).await.body()).unwrap();
+        let streams = page["streams"].as_array().unwrap();
+        assert_eq!(
+            Value::from_iter(streams.iter().map(|it| it["path"].clone())),
+            json!(paths)
+        );
+        t.heal().await;
+    });
+}
+
 /// Each node has replicas of other groups, and reads the rest from its peers.
 #[test]
 fn a_group_without_a_quorum_leaves_time_to_list_the_subscriptions_of_the_others() {

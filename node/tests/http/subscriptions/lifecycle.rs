@@ -81,6 +81,23 @@ fn links_start_at_the_tail_and_an_unlinked_match_keeps_its_cursor() {
     });
 }
 
+/// The paths on each page of a subscription's streams.
+async fn pages(server: &Server, id: &str) -> Vec<Vec<String>> {
+    let mut pages = Vec::new();
+    let mut page = describe(server, id).await;
+    loop {
+        let streams = page["streams"].as_array().expect("streams");
+        assert!(streams.len() <= 1000);
+        let path = |stream: &Value| stream["path"].as_str().expect("a path").to_owned();
+        pages.push(streams.iter().map(path).collect());
+        if page["has_more"] == false {
+            return pages;
+        }
+        let after = page["next_cursor"].as_str().expect("a cursor");
+        page = describe(server, &format!("{id}?after={after}")).await;
+    }
+}
+
 #[test]
 fn streams_are_paged() {
     with_server(async |server: &Server| {
@@ -89,19 +106,32 @@ fn streams_are_paged() {
         server.create("more/a").await;
         expected.push("more/a".to_owned());
 
-        let mut paths = Vec::new();
-        let mut page = describe(server, "s").await;
-        loop {
-            let streams = page["streams"].as_array().expect("streams");
-            assert!(streams.len() <= 1000);
-            paths.extend(streams.iter().map(|stream| stream["path"].clone()));
-            if page["has_more"] == false {
-                break;
-            }
-            let after = page["next_cursor"].as_str().expect("a cursor");
-            page = describe(server, &format!("s?after={after}")).await;
+        assert_eq!(pages(server, "s").await.concat(), expected);
+    });
+}
+
+/// Pages end within a bucket and at the end of one, and more buckets follow than are listed at once.
+#[test]
+fn streams_are_paged_across_buckets() {
+    with_server(async |server: &Server| {
+        let mut expected = Vec::new();
+        for bucket in 0..40 {
+            let count = match bucket {
+                3 => 100,
+                20 => 892,
+                21 => 990,
+                _ => bucket % 2 * 2,
+            };
+            server.create(&format!("bucket-{bucket:02}/other/stream")).await;
+            expected.extend((0..count).map(|number| format!("bucket-{bucket:02}/job/{number:03}")));
         }
-        assert_eq!(json!(paths), json!(expected));
+        for paths in expected.chunks(50) {
+            futures_util::future::join_all(paths.iter().map(|path| server.create(path))).await;
+        }
+        subscribe(server, "s", json!({ "pattern": "*/job/*" })).await;
+        let pages = pages(server, "s").await;
+        assert_eq!(Vec::from_iter(pages.iter().map(Vec::len)), [1000, 1000, 18]);
+        assert_eq!(pages.concat(), expected);
     });
 }
 
