@@ -380,7 +380,12 @@ impl TestCluster {
 
     /// The status of the response to any request; `None` without a response.
     pub async fn status(&self, node: usize, request: Request<Bytes>) -> Option<u16> {
-        let response = self.transport.call(node, request, DEADLINE).await;
+        self.status_slowly(node, request, Duration::ZERO).await
+    }
+
+    /// The same, with a pause in the middle of the body.
+    pub async fn status_slowly(&self, node: usize, request: Request<Bytes>, pause: Duration) -> Option<u16> {
+        let response = self.transport.call_slowly(node, request, pause, DEADLINE).await;
         response.ok().map(|response| response.status().as_u16())
     }
 

@@ -315,7 +315,7 @@ impl Transport for SimTransport {
     ) -> Fut<'_, Result<Response<Bytes>, TransportError>> {
         Box::pin(async move {
             let began_ns = self.now_ns();
-            let until_ns = began_ns + nanos(deadline);
+            let mut until_ns = began_ns + nanos(deadline);
             let adds_token = self.adds_token(&request);
             let batches = self.batches.as_ref().filter(|_| pause.is_zero());
             let mut item = batches.and_then(|batches| batches.item(node, &request));
@@ -326,6 +326,8 @@ impl Transport for SimTransport {
             }
             let write = self.begin_write(&request);
             for hop in 0..REDIRECTS_MAX {
+                // `http.request_deadline` does not include the pause, so the client's deadline must not either.
+                until_ns += nanos(pause);
                 let left = Duration::from_nanos(until_ns.saturating_sub(self.now_ns()));
                 let response = if let Some((batches, item)) = batches.zip(item.take())
                     && let Some(outcome) = batches.call(node, item, left).await

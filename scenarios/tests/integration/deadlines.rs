@@ -43,6 +43,15 @@ fn the_steps_of_an_append_that_creates_its_stream_share_one_deadline() {
     });
 }
 
+/// Otherwise a client would give up on a response that is not due yet, and `request-deadline` would blame the node.
+#[test]
+fn a_pause_in_the_body_counts_towards_neither_the_deadline_of_the_node_nor_that_of_the_client() {
+    DirectedTest::seed(0xdead).set(with_edge).run(|t| async move {
+        let status = t.status_slowly(EDGE, append_or_create("new"), 10 * DEADLINE).await;
+        assert_eq!(status, Some(204));
+    });
+}
+
 #[test]
 fn a_snapshot_upload_and_its_cleanup_share_one_deadline() {
     DirectedTest::seed(0xdead).set(with_edge).run(|t| async move {
