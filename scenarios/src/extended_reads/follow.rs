@@ -181,7 +181,18 @@ impl Client {
             cluster.exempt_if(is_mirrored, Exemption::MirrorDelay)
                 || cluster.exempt_if(is_delayed(), Exemption::FollowedReadDelay)
         };
-        subscription.receive(&mut self.observations(), &response, block.id, &items, may_lag)?;
+        let may_be_stale = || {
+            let has_faults = !cluster.injected_faults().is_empty();
+            cluster.exempt_if(has_faults, Exemption::ResumptionWithoutQuorum)
+        };
+        subscription.receive(
+            &mut self.observations(),
+            &response,
+            block.id,
+            &items,
+            may_lag,
+            may_be_stale,
+        )?;
         Ok(true)
     }
 }

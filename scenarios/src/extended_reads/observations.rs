@@ -212,12 +212,16 @@ impl Observations {
         if known.epoch != source.epoch {
             return Err(source.violation_of(RESUMPTION, "the token is the same as before the rollback"));
         }
-        match &known.ended_by {
-            Some(end) if end.received_ns < source.sent_ns => {
-                Err(end.violation(format!("reported as gone, but later served: {}", source.request)))
-            }
-            _ => Ok(()),
+        match self.end_before(source) {
+            Some(end) => Err(end.violation(format!("reported as gone, but later served: {}", source.request))),
+            None => Ok(()),
         }
+    }
+
+    /// The response that reported the incarnation as gone before the request was sent.
+    pub(super) fn end_before(&self, source: &Source) -> Option<&Source> {
+        let end = self.incarnations.get(&source.token)?.ended_by.as_ref();
+        end.filter(|end| end.received_ns < source.sent_ns)
     }
 
     /// A response shows that the stream no longer has this token.

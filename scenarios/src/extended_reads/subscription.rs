@@ -175,7 +175,7 @@ impl Subscription {
     }
 
     /// Checks an event. `response` has no stream and no token. `may_lag` is asked whether a stream that was overtaken too often is
-    /// exempt.
+    /// exempt, and `may_be_stale` whether the resumption of a deleted incarnation is.
     pub(super) fn receive(
         &mut self,
         observations: &mut Observations,
@@ -183,6 +183,7 @@ impl Subscription {
         id: Option<String>,
         items: &[Value],
         may_lag: impl Fn() -> bool,
+        may_be_stale: impl Fn() -> bool,
     ) -> Result<(), Violation> {
         if id.is_some() == self.tracks_positions {
             return Err(response.violation(format!("an event has the id {id:?}")));
@@ -192,7 +193,7 @@ impl Subscription {
         for item in items {
             let token = item["incarnation"].as_str().unwrap_or_default();
             let announced = self.followed.get(token).map(|known| known.stream.as_str());
-            let source = response.about(item["stream"].as_str().or(announced).unwrap_or_default(), token);
+            let mut source = response.about(item["stream"].as_str().or(announced).unwrap_or_default(), token);
             self.backlogs.remove(&source.stream);
             if item["error"] == "stream_unavailable" && self.has_inline_errors {
                 self.unavailable.insert(source.stream);
@@ -205,6 +206,11 @@ impl Subscription {
                 }
                 self.end(observations, &source)?;
                 continue;
+            }
+            // Without a quorum, this is a local read. See "Outages at the start of a response" in `docs/internals/client-api.md`.
+            let may_lack_quorum = announced.is_some() && (item["upToDate"] != true || item["streamClosed"] == true);
+            if may_lack_quorum && observations.end_before(&source).is_some() && may_be_stale() {
+                source.sent_ns = 0;
             }
             let end = self.advance(observations, &source, item)?;
             if let Some(record) = observations.record_before(token, end) {
@@ -341,6 +347,9 @@ mod tests {
         subscription: Subscription,
         observations: Observations,
         now_ns: u64,
+        /// When the request of the current connection was sent.
+        sent_ns: u64,
+        has_faults: bool,
     }
 
     impl Fixture {
@@ -351,6 +360,8 @@ mod tests {
                 subscription: Subscription::new(Selection::Prefix("reads/"), Start::Beginning, false, 1),
                 observations,
                 now_ns: 0,
+                sent_ns: 0,
+                has_faults: false,
             }
         }
 
@@ -358,6 +369,7 @@ mod tests {
             self.now_ns += 1;
             Source {
                 property: FOLLOW,
+                sent_ns: self.sent_ns,
                 received_ns: self.now_ns,
                 ..Source::default()
             }
@@ -376,7 +388,8 @@ mod tests {
         fn accepts(&mut self, item: Value) -> bool {
             let response = self.response();
             let (subscription, observations) = (&mut self.subscription, &mut self.observations);
-            let received = subscription.receive(observations, &response, Some("id".into()), &[item], || false);
+            let (id, may_be_stale) = (Some("id".into()), || self.has_faults);
+            let received = subscription.receive(observations, &response, id, &[item], || false, may_be_stale);
             received.is_ok()
         }
 
@@ -404,6 +417,34 @@ mod tests {
             assert!(fixture.accepts_record(RECREATED[0], "a", 0));
             assert!(!is_reported || fixture.accepts(json!({"incarnation": "a", "error": "stream_deleted"})));
             assert_eq!(fixture.accepts_record(RECREATED[0], token, offset), is_valid);
+        }
+    }
+
+    #[test]
+    fn only_a_resumption_after_a_fault_may_serve_a_deleted_incarnation_and_not_as_up_to_date() {
+        // Whether the client resumes, whether there were faults, `upToDate`, `streamClosed`, and the verdict.
+        let table = [
+            (true, true, false, false, true),
+            (true, true, true, true, true),
+            (true, true, true, false, false),
+            (true, false, false, false, false),
+            (false, true, false, false, false),
+        ];
+        for row @ (resumes, has_faults, is_up_to_date, is_closed, is_valid) in table {
+            let mut fixture = Fixture::new();
+            assert!(fixture.accepts_record(RECREATED[0], "a", 0));
+            let deletion = fixture.response().about(RECREATED[0], "a");
+            assert_eq!(fixture.observations.see_end(&deletion), Ok(()));
+            if !resumes {
+                fixture.subscription = Fixture::new().subscription;
+            }
+            (fixture.sent_ns, fixture.has_faults) = (fixture.now_ns + 1, has_faults);
+            let offset = if resumes { LEN_MIN } else { 0 }.to_string();
+            let item = json!({
+                "stream": RECREATED[0], "incarnation": "a", "data": [], "offset": offset, "streamNextOffset": offset,
+                "upToDate": is_up_to_date, "streamClosed": is_closed,
+            });
+            assert_eq!(fixture.accepts(item), is_valid, "{row:?}");
         }
     }
 

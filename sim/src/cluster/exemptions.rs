@@ -139,6 +139,8 @@ exemptions! {
         "If a backup fails, or a deletion may be outside of the restorable period, the copier imports an export.",
     FollowedReadDelay "followed-read-delay" 5%
         "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
+    ResumptionWithoutQuorum "resumption-without-quorum" 5%
+        "After a fault, `/v1/follow` may resume an incarnation from a replica that lacks its deletion, but not call an open one up to date.",
     EarlySubscriptionTimer "early-subscription-timer" 10%
         "If a clock was wrong, the lease of a wake or a backoff may end early.",
     MemoryWithSuspension "memory-with-suspension" 5%
