@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use futures_util::future::{self, BoxFuture, FutureExt};
+use futures_util::future::{self, BoxFuture, Either, FutureExt};
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use node_membership::cluster::quarantine;
@@ -130,7 +130,8 @@ impl OpenedGroups {
         let recovered = recover_logs(&settings, &dependencies, &fatal, &suspects, began).await?;
         let tail = Arc::new(TailCache::new(bytes(settings.cache.tail)));
         let maintenance_due = Arc::new(Notify::new());
-        let machines = open_machines(&settings, &dependencies, &recovered, &tail, &maintenance_due).await?;
+        let opening = open_machines(&settings, &dependencies, &recovered, &tail, &maintenance_due);
+        let machines = despite_full_disk(&recovered.journal, opening).await?;
         replay::find_resumable(&recovered.journal, &machines, &recovered.skipped).await?;
         let repairer = Repairer {
             machines,
@@ -250,6 +251,15 @@ impl OpenedGroups {
             }
             Ok(groups)
         })
+    }
+}
+
+/// Runs a step of the start that may append to the journal, beside [`retry_full_disk`].
+async fn despite_full_disk<T>(journal: &Journal, step: impl Future<Output = T>) -> T {
+    // Only the step can end, so there is no race for a simulation to decide.
+    match future::select(pin!(step), pin!(retry_full_disk(journal))).await {
+        Either::Left((output, _)) => output,
+        Either::Right((never, _)) => match never {},
     }
 }
 
@@ -383,7 +393,7 @@ async fn recover_logs(
     });
     if is_new {
         // The journal must exist before the node becomes a member: from then on its absence is a loss.
-        journal.append_durable(Vec::new()).await?;
+        despite_full_disk(&journal, journal.append_durable(Vec::new())).await?;
     }
 
     let cache_bytes = (bytes(settings.cache.tail) / count as usize).clamp(256 << 10, 4 << 20);

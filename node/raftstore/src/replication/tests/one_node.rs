@@ -482,3 +482,18 @@ fn a_snapshot_that_finds_the_journal_closed_after_a_shutdown_is_no_failure() {
         assert_eq!(group.fatal.reason(), None);
     });
 }
+
+#[test]
+fn a_first_start_on_a_full_disk_continues_once_space_is_freed() {
+    run(async {
+        let mut node = Node::new(1, &Arc::default());
+        node.disk = MemoryDisk::of_size(16 << 20);
+        let others = node.disk.create("others").await.unwrap();
+        others.set_len(16 << 20).await.unwrap();
+        let mut starting = Box::pin(node.start());
+        let early = rt::timeout(Duration::from_millis(100), &mut starting).await;
+        assert!(early.is_err(), "it has started without a journal");
+        others.set_len(0).await.unwrap();
+        starting.await.shutdown().await;
+    });
+}
