@@ -4,7 +4,7 @@
 //! `event = "snapshot_installed"`. Levels below `info` are ignored.
 
 use std::fmt::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -40,15 +40,18 @@ impl LogCapture {
 
 /// Runs a function, and captures what is logged meanwhile.
 pub fn capture_logs<T>(engine: impl Into<EngineHandle>, capture: &LogCapture, run: impl FnOnce() -> T) -> T {
+    let engine = Arc::new(engine.into());
     let subscriber = CaptureSubscriber {
-        engine: engine.into(),
+        engine: Arc::downgrade(&engine),
         capture: capture.clone(),
     };
     with_default(subscriber, run)
 }
 
 struct CaptureSubscriber {
-    engine: EngineHandle,
+    /// Weak, because an engine must be dropped on its own thread. Any thread that registers a subscriber or a callsite
+    /// briefly holds all subscribers, and so may be the one that drops this.
+    engine: Weak<EngineHandle>,
     capture: LogCapture,
 }
 
@@ -80,12 +83,15 @@ impl Subscriber for CaptureSubscriber {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
 
     fn event(&self, event: &Event<'_>) {
+        let Some(engine) = self.engine.upgrade() else {
+            return;
+        };
         // Formatted before the engine is called: some values read the clock when they are formatted.
         let mut line = LogLine::default();
         event.record(&mut line);
-        self.engine.says(format_args!("logs: {}", line.text));
+        engine.says(format_args!("logs: {}", line.text));
         if let Some(name) = line.event {
-            let at_ns = self.engine.now_ns();
+            let at_ns = engine.now_ns();
             let mut events = self.capture.0.lock().unwrap_or_else(PoisonError::into_inner);
             events.push(LogEvent { at_ns, name });
         }
@@ -122,10 +128,24 @@ impl Visit for LogLine {
 
 #[cfg(test)]
 mod tests {
+    use std::thread;
     use std::time::Duration;
+
+    use tracing::Dispatch;
 
     use super::*;
     use crate::engine::{Engine, Options};
+
+    #[test]
+    fn another_thread_may_drop_the_subscriber_after_the_run() {
+        let engine = Engine::new(1, Options::default());
+        let current = || tracing::dispatcher::get_default(Dispatch::clone);
+        let subscriber = capture_logs(&engine.control(), &LogCapture::default(), current);
+        assert!(subscriber.is::<CaptureSubscriber>());
+        drop(engine);
+        let elsewhere = thread::scope(|scope| scope.spawn(|| drop(subscriber)).join());
+        assert!(elsewhere.is_ok());
+    }
 
     #[test]
     fn named_events_of_nodes_are_captured_with_their_time_and_no_others() {
