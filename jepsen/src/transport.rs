@@ -23,8 +23,8 @@ pub trait Transport: Send + Sync {
         deadline: Duration,
     ) -> Fut<'_, Result<http::Response<Bytes>, TransportError>>;
 
-    /// [`Transport::call`] with a body that is sent in two pieces, `pause` apart, as by a slow client. The pause does not
-    /// count towards `deadline`. By default the body is sent whole.
+    /// [`Transport::call`] with a body that is sent in two pieces, `pause` apart, as by a slow client. The pause does
+    /// not count towards `deadline`. By default the body is sent whole.
     ///
     /// # Errors
     /// As [`Transport::call`].

@@ -1,7 +1,7 @@
 //! Finds the existing streams that match a subscription's pattern, a page at a time.
 //!
-//! Any query may be a round trip to another node, and a pattern that begins with a wildcard may match in every bucket. So
-//! several buckets are listed at once, and the outboxes are read once per page.
+//! Any query may be a round trip to another node, and a pattern that begins with a wildcard may match in every
+//! bucket. So several buckets are listed at once, and the outboxes are read once per page.
 
 use std::{collections::BTreeMap, iter};
 
@@ -51,6 +51,7 @@ pub(super) async fn matching_streams(
     after: Option<&StreamName>,
 ) -> Result<Range, ReadFailure> {
     let (mut matching, mut end) = scan(views, subscription, after).await?;
+    // The last listing may have exceeded the page, and a query of an outbox takes at most one page of streams.
     if matching.len() > BATCH_MAX {
         matching.truncate(BATCH_MAX);
         end = matching.last().map(|(stream, _)| stream.clone());
@@ -60,8 +61,8 @@ pub(super) async fn matching_streams(
     Ok(Range { streams, end })
 }
 
-/// Matching streams after `after`, by name, and the last name that was examined if there may be more. It stops when it has
-/// found at least a page, or has examined [`EXAMINED_MAX`] names.
+/// Matching streams after `after`, by name, and the last name that was examined if there may be more. It stops when it
+/// has found at least a page, or has examined [`EXAMINED_MAX`] names.
 async fn scan(
     views: &[(View, u64)],
     subscription: &Subscription,
@@ -144,7 +145,7 @@ async fn places(
     Ok(places)
 }
 
-/// Matching streams, if they have no links: the cursor of each is before its appends in the outbox, or else at its tail.
+/// Matching streams, if they have no links: each cursor is before the appends in the outbox, or else at the tail.
 async fn unlinked(
     views: &[(View, u64)],
     subscription: &Subscription,

@@ -207,7 +207,8 @@ impl Subscription {
                 self.end(observations, &source)?;
                 continue;
             }
-            // Without a quorum, this is a local read. See "Outages at the start of a response" in `docs/internals/client-api.md`.
+            // Without a quorum, this is a local read. See "Outages at the start of a response" in
+            // `docs/internals/client-api.md`.
             let may_lack_quorum = announced.is_some() && (item["upToDate"] != true || item["streamClosed"] == true);
             if may_lack_quorum && observations.end_before(&source).is_some() && may_be_stale() {
                 source.sent_ns = 0;
