@@ -11,6 +11,8 @@ const { HOLDFAST_URL = "http://127.0.0.1:4437", HOLDFAST_TOKEN, PAGE_TOKEN, PORT
 /** The modules of the page's two packages. */
 const SCRIPT = /^\/node_modules\/@[\w-]+\/client\/dist\/[\w-]+\.js$/;
 const STOP = /^\/(answers\/[\w-]+)\/stop$/;
+/** A page of another site can reach this server by pointing its own name at 127.0.0.1, but it cannot change `Host`. */
+const LOCAL_HOST = /^(127\.0\.0\.1|localhost)(:\d+)?$/;
 
 const holdfast = new Holdfast({ urls: HOLDFAST_URL, token: HOLDFAST_TOKEN });
 const file = (path) => readFile(new URL(`.${path}`, import.meta.url));
@@ -45,8 +47,11 @@ await fetch(`${HOLDFAST_URL}/healthz`).catch(() => {
 
 createServer(async (request, response) => {
   const send = (status, type, body) => response.writeHead(status, { "content-type": type }).end(body);
+  const { host, origin } = request.headers;
   try {
-    if (request.method === "POST" && request.url === "/answers") {
+    if (!LOCAL_HOST.test(host) || (origin && origin !== `http://${host}`)) {
+      send(403, "text/plain", "request from another site");
+    } else if (request.method === "POST" && request.url === "/answers") {
       send(201, "text/plain", await answer(await text(request)));
     } else if (request.method === "POST" && STOP.test(request.url)) {
       // Any instance of this server can stop an answer, not only the one that writes it.

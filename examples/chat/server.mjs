@@ -9,11 +9,14 @@ const ORIGIN = `http://127.0.0.1:${PORT}`;
 const ROOMS = ["rooms/lobby", "rooms/support", "rooms/random"];
 /** The page's script, and the modules of its two packages. */
 const SCRIPT = /^\/(page\.mjs|node_modules\/@[\w-]+\/client\/dist\/[\w-]+\.js)$/;
+/** A page of another site can reach this server by pointing its own name at 127.0.0.1, but it cannot change `Host`. */
+const LOCAL_HOST = /^(127\.0\.0\.1|localhost)(:\d+)?$/;
 
 const holdfast = new Holdfast({ urls: HOLDFAST_URL, token: HOLDFAST_TOKEN, onRetry: (error) => console.error(error.message) });
 const file = (path) => readFile(new URL(`.${path}`, import.meta.url));
 
 async function respond({ method, url, headers }) {
+  if (!LOCAL_HOST.test(headers.host)) return [403, "text/plain", "unknown host"];
   const { pathname, searchParams } = new URL(url, ORIGIN);
   if (pathname === "/") return [200, "text/html", await file("/index.html")];
   if (SCRIPT.test(pathname)) return [200, "text/javascript", await file(pathname)];

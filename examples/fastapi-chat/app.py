@@ -10,6 +10,7 @@ from typing import Annotated
 from uuid import UUID, uuid4
 
 from fastapi import Body, FastAPI, Header, Request
+from fastapi.middleware.trustedhost import TrustedHostMiddleware
 from fastapi.responses import FileResponse, PlainTextResponse, StreamingResponse
 
 from holdfast import AsyncHoldfast, HoldfastError, Job, Message, NotFound, Position
@@ -54,6 +55,8 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
 
 
 app = FastAPI(lifespan=lifespan)
+# A page of another site can reach this server by pointing its own name at 127.0.0.1, but it cannot change `Host`.
+app.add_middleware(TrustedHostMiddleware, allowed_hosts=["127.0.0.1", "localhost"])
 app.get("/")(lambda: FileResponse(Path(__file__).with_name("index.html")))
 
 

@@ -22,7 +22,7 @@ function signToken(claims) {
   return `${signed}.${createHmac("sha256", JWT_SECRET).update(signed).digest("base64url")}`;
 }
 
-/** Succeeds if the stream exists. Users have no create permission, so this token has it as a scope. */
+/** Succeeds if the stream exists. Users have no create permission, so this token has it as a scope. With `=`, no user name can widen that. */
 async function createNotes(user) {
   const token = signToken({ sub: user, scope: `create:=users/${user}/notes` });
   await new Holdfast({ urls: HOLDFAST_URL, token, retryMs: 3000 }).stream(`users/${user}/notes`).create();

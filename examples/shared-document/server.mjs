@@ -5,6 +5,8 @@ import { extname } from "node:path";
 
 const { HOLDFAST_URL = "http://127.0.0.1:4437", PAGE_TOKEN, PORT = 8081 } = process.env;
 const settings = { holdfast: HOLDFAST_URL, headers: PAGE_TOKEN ? { authorization: `Bearer ${PAGE_TOKEN}` } : {} };
+/** A page of another site can reach this server by pointing its own name at 127.0.0.1, but it cannot change `Host`. */
+const LOCAL_HOST = /^(127\.0\.0\.1|localhost)(:\d+)?$/;
 
 await fetch(`${HOLDFAST_URL}/healthz`).catch(() => {
   console.error(`No node answers at ${HOLDFAST_URL}. Start one: holdfast serve`);
@@ -12,6 +14,7 @@ await fetch(`${HOLDFAST_URL}/healthz`).catch(() => {
 });
 
 createServer(async (request, response) => {
+  if (!LOCAL_HOST.test(request.headers.host)) return response.writeHead(403).end("unknown host");
   const send = (type, body) => response.writeHead(200, { "content-type": type }).end(body);
   const read = (path) => readFile(new URL(`.${path}`, import.meta.url));
   try {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 
 import { freePort, until } from "./programs.mjs";
+import { rejectsOtherSites } from "./sites.mjs";
 
 const texts = (page) => page.$$eval("main li span", (spans) => spans.map((span) => span.textContent));
 const numbered = (first, last) => Array.from({ length: last - first + 1 }, (_, at) => `Message ${first + at}`);
@@ -21,6 +22,7 @@ export async function chat({ node, folder, open }) {
   const { env, commands: [start] } = await node.example("chat");
   const server = node.run(start, folder, { ...env, PORT: await freePort() });
   const [, url] = await server.says(/Open (http\S+)/, 120);
+  await rejectsOtherSites(url, "/clear?room=rooms/lobby");
 
   const reader = await open("about:blank");
   const reads = [];

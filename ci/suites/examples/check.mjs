@@ -12,6 +12,7 @@ import { perUserStreams } from "./per-user-streams.mjs";
 import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
 import { chatRecovery } from "./recovery.mjs";
 import { responses } from "./responses.mjs";
+import { rejectsOtherSites, servePage } from "./sites.mjs";
 import { chatWorkers, webhookReceiver } from "./subscriptions.mjs";
 
 const [docs, ...modes] = process.argv.slice(2);
@@ -52,7 +53,7 @@ class Node {
       this.token = (await this.run("holdfast token create test --rights read,append,create,delete --file access.toml").succeeds()).trim();
       this.env.HOLDFAST_TOKEN = this.token;
       // `curl` sends the token, too.
-      writeFileSync(join(this.folder, ".curlrc"), `header = "Authorization: Bearer ${this.token}"\n`);
+      writeFileSync(join(this.folder, ".curlrc"), `header = "Authorization: Bearer ${this.token}"\n`, { mode: 0o600 });
     }
     this.headers = this.token ? { authorization: `Bearer ${this.token}` } : {};
     await this.server.start();
@@ -127,6 +128,7 @@ async function aiAnswer(node) {
   const stall = { NODE_OPTIONS: `--import=${pathToFileURL(join(work, "stall.mjs"))}`, RESUME_FILE: resume };
   const server = node.run(start, example("ai-answer"), { ...env, ...stall, PORT: await freePort() });
   const [, url] = await server.says(/Open (http\S+)/, 90);
+  await rejectsOtherSites(url, "/answers");
   const mine = await open(url);
   await mine.click("button");
   const begun = await shows(mine, "#answer", /.{50}/);
@@ -154,6 +156,7 @@ async function sharedDocument(node) {
   const { env, commands: [start] } = await node.example("shared-document");
   const server = node.run(start, example("shared-document"), { ...env, PORT: await freePort() });
   const [, url] = await server.says(/Open (http\S+)/, 90);
+  await rejectsOtherSites(url);
   const pages = [await open(url), await open(url)];
   for (const page of pages) await page.waitForSelector("textarea:enabled");
   await pages[0].type("textarea", "😀 ");
@@ -181,8 +184,10 @@ async function sharedDocument(node) {
 }
 
 async function jobProgress(node) {
-  const { env, commands: [start, follow] } = await node.example("job-progress");
-  const page = await open(pathToFileURL(join(example("job-progress"), "progress.html")).href);
+  const { env, commands: [start, follow, serve] } = await node.example("job-progress");
+  const server = node.run(serve, example("job-progress"), { PORT: await freePort(), PYTHONUNBUFFERED: "1" });
+  const [url] = await server.says(/http:\S+\//, 90);
+  const page = await open(url);
   await page.fill("[name=stream]", node.here(await page.inputValue("[name=stream]")));
   await page.fill("[name=token]", env.HOLDFAST_TOKEN ?? "");
   // The job's last pause lasts until the page has shown some progress, however slow the browser is.
@@ -201,6 +206,7 @@ async function jobProgress(node) {
   assert.equal(await page.$eval("progress", (bar) => bar.value / bar.max), 1);
   const lines = (await shell.succeeds()).trim().split("\n").map((line) => JSON.parse(line).done);
   assert.deepEqual(lines, Array.from({ length: 50 }, (_, at) => at + 1));
+  await server.kill();
 }
 
 /** Kills the producer and the consumer, and starts them again. */
@@ -283,10 +289,9 @@ async function clients(node) {
     assert.match(await node.run(read).succeeds(), /\[\{"text":"hello"\}\]/);
     const events = node.run(follow);
     await events.says(/data:\[\{"text":"hello"\}\]/);
-    const file = join(cwd, "events.html");
     const access = node.token ? `&access_token=${node.token}` : "";
-    writeFileSync(file, node.here(blocks(page, "EventSource")[0]).replace("live=sse", `live=sse${access}`));
-    const window = await open(pathToFileURL(file).href);
+    const html = node.here(blocks(page, "EventSource")[0]).replace("live=sse", `live=sse${access}`);
+    const window = await open(await servePage(html));
     await shows(window, "#messages", /^hello\n$/);
     await node.run(append.replace("hello", "news")).succeeds();
     await shows(window, "#messages", /^hello\nnews\n$/);
@@ -305,9 +310,7 @@ async function quickstart(node) {
   assert.match(await node.run(read).succeeds(), /hello world, /);
   const events = node.run(follow);
   await events.says(/data:hello world, /);
-  const file = join(node.folder, "page.html");
-  writeFileSync(file, node.here(html));
-  const window = await open(pathToFileURL(file).href);
+  const window = await open(await servePage(node.here(html)));
   await shows(window, "#text", /^hello world, $/);
   await node.run(append).succeeds();
   await shows(window, "#text", /^hello world, and hello again\. $/);
@@ -344,15 +347,15 @@ try {
   const due = selected.filter((name) => name in withOwnNodes);
   const runDue = () => Promise.all(due.splice(0).map((name) => check(name, () => withOwnNodes[name](example(name)))));
   for (const mode of selected.filter((mode) => !(mode in withOwnNodes))) {
-    assert(["open", "tokens"].includes(mode), `"${mode}" is none of: open, tokens, ${Object.keys(withOwnNodes).join(", ")}`);
+    assert(["local", "tokens"].includes(mode), `"${mode}" is none of: local, tokens, ${Object.keys(withOwnNodes).join(", ")}`);
     const node = await Node.create(mode);
     await node.start();
     const run = async (tests) => {
       for (const [name, test] of Object.entries(tests)) await check(`${mode}: ${name}`, () => test(node));
     };
     await Promise.all([
-      // The node of the quickstart is open.
-      run({ "ai-answer": aiAnswer, ...(mode === "open" && { "docs/quickstart.md": quickstart }) }).then(runDue),
+      // The node of the quickstart has no access rules.
+      run({ "ai-answer": aiAnswer, ...(mode === "local" && { "docs/quickstart.md": quickstart }) }).then(runDue),
       run({ "shared-document": sharedDocument, "job-progress": jobProgress, chat: () => chat({ node, folder: example("chat"), open }) }),
       run({ "producer-consumer in Python": python, "producer-consumer in Rust": rust }),
       run({ "docs/guides/responses.md": () => responses({ node, guide: join(docs, "guides/responses.md"), open, shows }) }),

@@ -1,9 +1,10 @@
 // The example "Per-user streams in a web application", in a browser, with a node of its own.
 import assert from "node:assert/strict";
-import { readFileSync, rmSync } from "node:fs";
+import { readFileSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 
 import { blocks, freePort, Program, until } from "./programs.mjs";
+import { rejectsOtherSites } from "./sites.mjs";
 
 /** Short, so that tokens expire during the test. */
 const TOKEN_SECONDS = 8;
@@ -30,8 +31,10 @@ export async function perUserStreams({ folder, guide, env: inherited, open, show
   // Only expiry ends a live read in this test.
   const node = new Program(serve, folder, { ...env, ...settings, HOLDFAST_HTTP_SSE_LIFETIME: "1h" });
   await node.says(/listening on/, 60);
+  assert.equal(statSync(join(folder, "jwt.secret")).mode & 0o777, 0o600);
   const backend = new Program(start, folder, env);
   await backend.says(/Open http/, 90);
+  await rejectsOtherSites(origin, "/sign-in?user=ann");
 
   async function signIn(user) {
     const page = await open(origin);

@@ -7,6 +7,7 @@ import { pathToFileURL } from "node:url";
 
 import { Holdfast } from "./clients/typescript/dist/index.js";
 import { blocks, until } from "./programs.mjs";
+import { servePage } from "./sites.mjs";
 
 const TIMEOUT_S = 60;
 
@@ -50,10 +51,9 @@ export async function responses({ node, guide, open, shows }) {
 
   // Both readers start before the response exists.
   const access = tokens.READ ? `access_token=${tokens.READ}&` : "";
-  const html = join(node.folder, "responses.html");
   const script = pageScript.replace("/v1/follow?", `${node.url}/v1/follow?${access}`);
-  writeFileSync(html, `<p id="answer"></p><p id="state"></p><p id="direct"></p><script>const id = "retried"; ${script}</script>`);
-  const page = await open(pathToFileURL(html).href);
+  const html = `<p id="answer"></p><p id="state"></p><p id="direct"></p><script>const id = "retried"; ${script}</script>`;
+  const page = await open(await servePage(html));
   const shown = {};
   const readers = ["retried", "stopped"].map((id) => show(id, (...rendered) => { shown[id] = rendered; }));
 

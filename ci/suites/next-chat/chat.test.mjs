@@ -11,6 +11,7 @@ import { chromium } from "playwright-core";
 
 import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
 import { startServer } from "./server/index.js";
+import { statusOf } from "./sites.mjs";
 
 const EXAMPLE = join(import.meta.dirname, "example");
 /** Only ends a test that hangs. */
@@ -249,6 +250,11 @@ describe("the page", () => {
     const numbers = Array.from({ length: 30 }, (_, index) => `${index + 1} `).join("");
     await shows("Why?", `[sunny in Oslo] ${numbers}(complete)`);
   });
+});
+
+it("rejects another site whose name resolves to loopback", async () => {
+  const url = new URL(`/api/chats/${crypto.randomUUID()}?ask=1`, origin);
+  assert.equal(await statusOf(url, { method: "PUT", headers: { host: `other.test:${url.port}` } }), 403);
 });
 
 it("finishes four responses in turn in the Edge runtime", async () => {

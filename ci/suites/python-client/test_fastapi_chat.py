@@ -102,6 +102,13 @@ def test_answer_survives_a_model_error_a_killed_worker_and_killed_leaders(chat, 
 
 def test_repeated_question_is_stored_once_and_a_stop_is_final(chat):
     with Holdfast(chat.urls) as holdfast:
+        # Another site can send these without a preflight; the last if its name resolves to loopback.
+        rebound = {"content-type": "application/json", "host": "other.test"}
+        for headers in {}, {"content-type": "text/plain"}, rebound:
+            body = '{"question": "Forged"}'
+            response = httpx.post(f"{chat.page.url}answers", content=body, headers=headers, trust_env=False)
+            assert response.is_client_error, headers
+
         # The backend stores the question, but its response is lost.
         chat.page.route("**/answers", lambda route: (route.fetch(), route.abort()), times=1)
         chat.ask()
