@@ -17,11 +17,12 @@ export async function tokens(lane) {
     (await new Program(`'${program}' token ${command} --file '${rules}'`, lane.folder, process.env).succeeds()).trim();
   const all = await token("create all --rights read,append,create,delete,metrics");
   const reader = await token("create reader --rights read --on chat");
-  const ann = await token("create ann --rights read,append --stream inbox/ann --on users/ann/");
+  const ann = await token("create ann --rights read,append --stream inbox/ann --on users/ann --on 'teams/red-*'");
   const node = new Node(await Server.create("tokens", { "access.rules": rules }));
   await node.start();
   const create = (path) => node.call("PUT", `/v1/stream/${path}`, "hello\n", { ...TEXT, authorization: `Bearer ${all}` });
-  for (const path of ["chat/room", "private/room", "inbox/ann", "inbox/anna", "users/ann/notes", "users/bo/notes"]) await create(path);
+  const ofAnn = ["inbox/ann", "teams/red-1", "users/ann", "users/ann/notes"];
+  await Promise.all([...ofAnn, "chat/room", "private/room", "inbox/anna", "teams/blue-1", "users/anna/notes"].map(create));
 
   const page = await lane.open("#/stream/chat/room", { node, expected: /status of (401|403|429)/ });
   const offers = async (...names) => assert.deepEqual(await page.getByRole("button", { name: ACTIONS }).allInnerTexts(), names);
@@ -70,7 +71,7 @@ export async function tokens(lane) {
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
 
   await signIn(page, ann);
-  await lists("inbox/ann", "users/ann/notes");
+  await lists(...ofAnn);
   await link(page, "inbox/ann").click();
   await shows(page, ".content", "hello");
   await offers("Append", "Close stream");

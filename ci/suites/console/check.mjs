@@ -8,6 +8,7 @@ import { Server } from "./client.mjs";
 import * as cluster from "./cluster.mjs";
 import { browser, Node, only, picture, work } from "./harness.mjs";
 import * as lists from "./lists.mjs";
+import * as local from "./local.mjs";
 import * as matrix from "./matrix.mjs";
 import * as navigation from "./navigation.mjs";
 import { parsers } from "./parsers.mjs";
@@ -25,6 +26,9 @@ const LANES = {
     "a large cluster: rebalancing": matrix.rebalancing,
     "a large cluster: failures": matrix.failures,
     "parsers, with random input": parsers,
+    "a local node: pages of this machine and of other sites": local.otherSites,
+    "a local node: the browser's cache": local.cache,
+    "a local node: behind a proxy": local.behindProxy,
   },
   lists: {
     "the empty state": lists.emptyState,

@@ -13,13 +13,19 @@ export const [program, files, source, only = ""] = process.argv.slice(2);
 export const work = import.meta.dirname;
 export const TEXT = { "content-type": "text/plain" };
 export const JSON_TYPE = { "content-type": "application/json" };
+/** The browser resolves this name to loopback. */
+export const OTHER_SITE = "other.test";
 /** An upper bound for a loaded machine. No check waits for it unless it fails. */
 const TIMEOUT_S = 40;
 
 export const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM,
-  // On a loaded machine, Chromium may end the scroll animation of a key press without any movement.
-  args: ["--disable-background-networking", "--disable-component-update", "--disable-gpu", "--disable-smooth-scrolling"],
+  args: [
+    "--disable-background-networking", "--disable-component-update", "--disable-gpu",
+    // On a loaded machine, Chromium may end the scroll animation of a key press without any movement.
+    "--disable-smooth-scrolling",
+    `--host-resolver-rules=MAP ${OTHER_SITE} 127.0.0.1`, "--no-proxy-server",
+  ],
 });
 
 /** A node, and the address of its console. */

@@ -55,7 +55,7 @@ export function field(label, input, hint) {
 
 /** An error as a part of the page. */
 export function explained(error) {
-  const isDenied = error.status === 401 || error.status === 403;
+  const isDenied = [401, 403].includes(error.status) && error.code !== "local_only";
   return element("p", { class: "problem" }, inWords(error), isDenied && [" ", signInLink("Sign in with another token.")]);
 }
 

@@ -66,8 +66,10 @@ function change(fields) {
  */
 export function scopesOf(right) {
   return session.permissions.flatMap((permission) => {
-    const [, given, exact, bucket, prefix = ""] = permission.match(/^(\w+)(?::(=?)([^/]*)(?:\/(.*))?)?$/s);
-    return given === right || (given === "operate" && right === "metrics") ? [{ bucket, prefix, isExact: exact === "=" }] : [];
+    const [, given, exact, bucket, name = ""] = permission.match(/^(\w+)(?::(=?)([^/]*)(?:\/(.*))?)?$/s);
+    if (given !== right && !(given === "operate" && right === "metrics")) return [];
+    // The node reports `users/1` as `=users/1` and `users/1/`, so every other name is a prefix.
+    return [{ bucket, prefix: exact ? name : name.replace(/\*$/, ""), isExact: exact === "=" }];
   });
 }
 

@@ -1,5 +1,5 @@
 // The sign-in page, and the account in the page header.
-import { field, signInLink } from "./forms.js";
+import { explained, field, signInLink } from "./forms.js";
 import { button, element, fill, userText } from "./page.js";
 import { hasToken, inWords, PERMISSIONS_PATH, send, setToken } from "./server.js";
 import { mayAnywhere, refreshSession, session, signOut } from "./session.js";
@@ -13,6 +13,12 @@ const WRITE_RIGHTS = ["append", "create", "delete"];
  * @param {URLSearchParams} query `next` is the page to return to.
  */
 export function showSignIn(view, names, query) {
+  if (session.rejection?.code === "local_only") {
+    // Such a node ignores tokens.
+    document.title = "Local node · Holdfast";
+    view.append(element("h1", {}, "This node serves only its own machine"), explained(session.rejection));
+    return;
+  }
   document.title = "Sign in · Holdfast";
   if (!session.hasAccessControl) {
     view.append(element("h1", {}, "Sign in"), element("p", {}, "This node has no access rules, so it needs no token."));
