@@ -5,11 +5,12 @@ import { startServer } from "@holdfast/server";
 import { until } from "./wait.mjs";
 
 const SECRET = randomUUID();
+const PARTIES = { iss: "suite", aud: "holdfast" };
 export const TOKEN_MS = 8000;
 
 export function accessToken(lifetimeMs = TOKEN_MS, sub = "suite") {
   const iat = Math.floor(Date.now() / 1000);
-  const claims = { sub, scope: "read append create delete subscribe", iat, exp: iat + lifetimeMs / 1000 };
+  const claims = { ...PARTIES, sub, scope: "read append create delete subscribe", iat, exp: iat + lifetimeMs / 1000 };
   const encode = (part) => Buffer.from(JSON.stringify(part)).toString("base64url");
   const signed = `${encode({ alg: "HS256", typ: "JWT" })}.${encode(claims)}`;
   return `${signed}.${createHmac("sha256", SECRET).update(signed).digest("base64url")}`;
@@ -20,7 +21,10 @@ export const AUTHORIZATION = `Bearer ${accessToken(86_400_000)}`;
 export async function startCluster() {
   const settings = {
     "access.jwt_secret": SECRET,
+    "access.jwt_issuer": PARTIES.iss,
+    "access.jwt_audience": PARTIES.aud,
     "access.jwt_leeway": "0s",
+    "cluster.secret": randomUUID(),
     "http.long_poll_timeout": "2s",
     "http.sse_heartbeat": "1s",
     "http.sse_lifetime": "1h",

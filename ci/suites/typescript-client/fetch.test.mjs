@@ -22,6 +22,7 @@ function dropFirst() {
 describe("fetch", TOGETHER, () => {
   for (const [name, init, first, isRepeated] of [
     ["an append", APPEND, [503, "no_leader"], true],
+    ["an append", APPEND, [503, "access_rules_missing"], true],
     ["an append", APPEND, [429, "rate_limited"], true],
     ["an append", APPEND, [429, "quota_exceeded"], false],
     ["an append", APPEND, [507, "disk_full"], false],
@@ -164,6 +165,27 @@ describe("fetch", TOGETHER, () => {
     assert.deepEqual([responses.map(({ status }) => status), issued], [[200, 200, 200], 2]);
     accepted = "none";
     assert.deepEqual([(await holdfast.fetch("/")).status, issued], [401, 3]);
+  });
+
+  it("reports at once that a local node rejects a forwarded request", async () => {
+    function forwarded(url, init) {
+      const headers = new Headers(init.headers);
+      headers.set("x-forwarded-for", "192.0.2.1");
+      return fetch(url, { ...init, headers });
+    }
+    const retried = [];
+    const holdfast = new Holdfast({ urls, fetch: forwarded, onRetry: (error) => retried.push(error) });
+    const calls = [
+      holdfast.read("fetch/local"),
+      holdfast.respond("fetch/local", ["text"]),
+      Array.fromAsync(holdfast.history("fetch/local")),
+      holdfast.work("local", () => {}),
+    ];
+    const expected = { status: 403, code: "local_only", message: /access\.rules/ };
+    await Promise.all(calls.map((call) => assert.rejects(call, expected)));
+    const append = holdfast.stream("fetch/local").append("1");
+    await assert.rejects(append, ({ status, json }) => status === 403 && json.error.code === "local_only");
+    assert.deepEqual(retried, []);
   });
 
   it("retries a token function that fails or hangs", async (test) => {

@@ -43,6 +43,15 @@ def test_wrong_url_or_token_is_named_without_retries(call, proxy, url, secured, 
         fails(Unavailable, f"{proxy.url}.*{status}.*not Holdfast's", proxy.url)
     for token in None, "wrong", lambda: "wrong":
         fails(AccessDenied, "token", secured, token=token)
+    fails(AccessDenied, r"access\.rules", url, headers={"x-forwarded-for": "192.0.2.1"})
+
+
+def test_node_that_lacks_the_rules_of_its_cluster_is_left(proxy, url, stream):
+    proxy.handle = lambda request: request.reject(503, "access_rules_missing", ("retry-after", "3600"))
+    with Holdfast([proxy.url, url]) as client:
+        client.stream(stream.name).append(1)
+    assert proxy.requests
+    assert stream.read() == [1]
 
 
 def test_wrong_content_type_is_named_without_retries(client, stream, no_retries):

@@ -120,7 +120,9 @@ function isConclusive(error: HoldfastError): boolean {
 /** The server responds to producers with 401 in place of 403, which the official ones take for a stale epoch. */
 function asForbidden({ json: original, headers: fields, url }: HoldfastError): HoldfastError {
   const { error } = original as { error: { message: string; permission?: string } };
-  const code = error.permission ? "forbidden" : "origin_not_allowed";
+  // Only the message tells these two apart.
+  const restriction = error.message.includes("access.rules") ? "local_only" : "origin_not_allowed";
+  const code = error.permission ? "forbidden" : restriction;
   const json = { error: { ...error, code } };
   const headers = new Headers(fields);
   headers.delete("content-length");
