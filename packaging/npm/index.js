@@ -1,8 +1,9 @@
 // Real Holdfast nodes for tests.
 /// <reference lib="esnext.disposable" preserve="true" />
 import { spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { closeSync, mkdtempSync, openSync, readFileSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { createConnection } from "node:net";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
@@ -47,12 +48,15 @@ export async function startServer({ nodes: count = 1, settings = {}, timeoutMs =
     throw new RangeError(`nodes must be an integer from 1 to 12, not ${count}`);
   }
   const binary = await findBinary();
-  const env = environment(settings);
+  const env = environment(count > 1 ? { ...clusterSettings(settings), ...settings } : settings);
   const ports = await Promise.all(Array.from({ length: count }, reservePort));
   const addresses = ports.map(({ port }) => `127.0.0.1:${port}`);
   const directory = mkdtempSync(join(tmpdir(), "holdfast-test-"));
   const cluster = count > 1 ? ["--cluster-name", basename(directory), "--join", addresses.join(",")] : [];
   const watchdog = shell([WATCHDOG, directory], { detached: true, stdio: ["pipe", "ignore", "ignore"] });
+  // Otherwise the nodes would read a holdfast.toml in the application's directory.
+  const config = join(directory, "holdfast.toml");
+  writeFileSync(config, "version = 1\n");
   const running = () => nodes.flatMap(({ pid }) => pid ?? []);
   const report = () => watchdog.stdin?.write(`${running().join(" ")}\n`);
   /** @type {Promise<void> | undefined} */
@@ -78,7 +82,7 @@ export async function startServer({ nodes: count = 1, settings = {}, timeoutMs =
       while (pid()) await kill();
       if (stopped) throw new Error("the Holdfast server has been stopped");
       const output = openSync(`${data}.log`, "a");
-      const flags = ["--node-id", id, "--listen", address, "--data-dir", data, ...cluster];
+      const flags = ["--config", config, "--node-id", id, "--listen", address, "--data-dir", data, ...cluster];
       child = shell([LAUNCHER, binary, "serve", ...flags], { env, stdio: ["pipe", output, output] });
       closeSync(output);
       report();
@@ -110,6 +114,16 @@ export async function startServer({ nodes: count = 1, settings = {}, timeoutMs =
     throw error;
   }
   return { url: nodes[0].url, urls: nodes.map(({ url }) => url), nodes, stop, [Symbol.asyncDispose]: stop };
+}
+
+/**
+ * What a cluster with these settings needs besides. With access control, its nodes must authenticate each other.
+ * @param {NonNullable<ServerOptions["settings"]>} settings
+ * @returns {Record<string, string>}
+ */
+function clusterSettings(settings) {
+  const hasAccess = Object.keys(settings).some((name) => name.startsWith("access."));
+  return { "cluster.bootstrap_node_id": "1", ...(hasAccess && { "cluster.secret": randomUUID() }) };
 }
 
 /**

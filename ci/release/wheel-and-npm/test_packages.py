@@ -71,8 +71,8 @@ def until(condition):
     pytest.fail("the condition has not become true")
 
 
-def send(url, method="GET", body=None):
-    request = Request(f"{url}/v1/stream/test", body, {"Content-Type": "text/plain"}, method=method)
+def send(url, method="GET", body=None, **headers):
+    request = Request(f"{url}/v1/stream/test", body, {"Content-Type": "text/plain", **headers}, method=method)
     with build_opener(ProxyHandler({})).open(request, timeout=120) as response:
         return response.read()
 
@@ -191,9 +191,24 @@ def test_a_forked_child_does_not_keep_the_node_alive(package):
 
 def test_settings_apply_and_inherited_ones_do_not(package, monkeypatch):
     monkeypatch.setenv("HOLDFAST_NO_SUCH_SETTING", "1")
-    settings = {"access.jwt_secret": "s" * 32, "http.state_offsets": True, "http.stream_roots": ["/a", "/b"]}
-    with helper(package, settings=settings) as (_, urls), pytest.raises(OSError, match="401"):
+    settings = {"http.state_offsets": True, "http.stream_roots": ["/a", "/b"]}
+    settings |= {"access.jwt_secret": "s" * 32, "access.jwt_issuer": "test", "access.jwt_audience": "holdfast"}
+    # They include no cluster secret, without which the nodes would not start.
+    with helper(package, nodes=3, settings=settings) as (_, urls), pytest.raises(OSError, match="401"):
         send(urls[0])
+
+
+def test_a_node_is_local_and_ignores_the_configuration_of_the_application(package):
+    config = Path("holdfast.toml")
+    config.write_text("version = 1\n[access]\nrequired = false\n")
+    try:
+        with helper(package) as (_, urls):
+            append_and_read(urls[0])
+            assert send(urls[0], Origin="http://localhost:5173") == b"hello"
+            with pytest.raises(OSError, match="403"):
+                send(urls[0], Origin="https://example.org")
+    finally:
+        config.unlink()
 
 
 def test_bad_options_are_named(package):

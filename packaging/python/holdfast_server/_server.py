@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import secrets
 import subprocess
 import tempfile
 import time
@@ -94,7 +95,7 @@ class Server:
 
     def __init__(self, count: int, settings: Settings, timeout: float) -> None:
         binary = find_binary()
-        self._env = environment(settings)
+        self._env = environment({**cluster_settings(settings), **settings} if count > 1 else settings)
         self._timeout = timeout
         self.nodes: list[Node] = []
         with ExitStack() as stack:
@@ -113,11 +114,14 @@ class Server:
             self._pipe = watchdog.stdin
             # A forked child, as of `multiprocessing`, would keep the pipe open.
             os.register_at_fork(after_in_child=self._pipe.close)
+            # Otherwise the nodes would read a holdfast.toml in the application's directory.
+            config = directory / "holdfast.toml"
+            config.write_text("version = 1\n", encoding="utf-8")
             cluster = ["--cluster-name", directory.name, "--join", ",".join(addresses)] if count > 1 else []
             for number, address in enumerate(addresses, 1):
                 data = directory / f"node{number}"
                 flags = ["--node-id", str(number), "--listen", address, "--data-dir", str(data), *cluster]
-                node = Node(self, address, [binary, "serve", *flags], data.with_suffix(".log"))
+                node = Node(self, address, [binary, "serve", "--config", str(config), *flags], data.with_suffix(".log"))
                 self.nodes.append(node)
                 stack.callback(node.kill)
                 node._spawn()
@@ -142,6 +146,14 @@ class Server:
 
     def _report(self) -> None:
         self._pipe.write(f"{' '.join(map(str, self._running()))}\n".encode())
+
+
+def cluster_settings(settings: Settings) -> Settings:
+    """What a cluster with these settings needs besides. With access control, its nodes must authenticate each other."""
+    needed = {"cluster.bootstrap_node_id": "1"}
+    if any(name.startswith("access.") for name in settings):
+        needed["cluster.secret"] = secrets.token_hex()
+    return needed
 
 
 def environment(settings: Settings) -> dict[str, str]:
