@@ -1,8 +1,6 @@
 # Three nodes in Kubernetes 1.28 or newer, each on a machine of its own. First build the image as docs/operations/deploy.md says, push it to
-# your registry, and write its name below.
-#   kubectl create secret generic holdfast --from-literal cluster-secret="$(openssl rand -hex 32)"
-#   kubectl apply --filename packaging/kubernetes.yaml
-#   kubectl exec holdfast-1 -- holdfast cluster status
+# your registry, and write its name below. docs/operations/kubernetes.md#manifest has the commands that create the Secrets
+# and the ConfigMap.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -56,9 +54,17 @@ spec:
           # For `restore` and `recover`, replace this by `command: [sleep, infinity]`, and remove the startup and
           # liveness probes.
           args: [serve]
+          terminationMessagePolicy: FallbackToLogsOnError
           ports:
             - name: http
               containerPort: 4437
+          # A node starts only if this ConfigMap sets either HOLDFAST_ACCESS_RULES=/run/secrets/holdfast/access/access.toml,
+          # or HOLDFAST_ACCESS_REQUIRED=false, which lets everyone who reaches the pods read, write and delete all streams.
+          # It is optional so that the node, rather than Kubernetes, reports what is missing.
+          envFrom:
+            - configMapRef:
+                name: holdfast
+                optional: true
           env:
             - name: POD_NAME
               valueFrom:
@@ -106,7 +112,7 @@ spec:
             - name: HOLDFAST_HTTP_MAX_CONNECTIONS
               value: "108000"
           # With tls.certificate, add `scheme: HTTPS` to each httpGet. Probes need no client certificate.
-          # Only readiness depends on other nodes. Earlier versions read the whole journal before /healthz responds.
+          # Only readiness depends on other nodes.
           startupProbe:
             httpGet: &alive
               path: /healthz
@@ -145,10 +151,19 @@ spec:
               mountPath: /var/lib/holdfast
             - name: tmp
               mountPath: /tmp
+            - name: holdfast-access
+              mountPath: /run/secrets/holdfast/access
+              readOnly: true
       volumes:
         # For archives, and the scratch directory of `holdfast backup`.
         - name: tmp
           emptyDir: {}
+        - name: holdfast-access
+          secret:
+            secretName: holdfast-access
+            optional: true
+            # 0440: readable through fsGroup.
+            defaultMode: 288
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -31,7 +31,7 @@ env:
   HOLDFAST_HTTP_MAX_WAITERS: 1000000
   HOLDFAST_LOG_FORMAT: text
 envFrom: [{ secretRef: { name: jwt } }]
-volumes: [{ name: tls, secret: { secretName: tls } }, { name: scratch, emptyDir: {} }]
+volumes: [{ name: tls, secret: { secretName: tls, defaultMode: 288 } }, { name: scratch, emptyDir: {} }]
 volumeMounts: [{ name: tls, mountPath: /etc/holdfast/tls }, { name: scratch, mountPath: /tmp }]
 serviceAccountName: streams
 podAnnotations: { prometheus.io/scrape: "true" }

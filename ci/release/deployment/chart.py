@@ -7,7 +7,7 @@ import tempfile
 from pathlib import Path
 
 import yaml  # type: ignore[import-untyped]
-from statefulset import Pod, pods_of
+from statefulset import CONFIG_MAP, Pod, pods_of
 
 UNITS = {"Mi": 1 << 20, "Gi": 1 << 30, "G": 10**9}
 # See docs/operations/sizing.md.
@@ -19,11 +19,18 @@ def bytes_of(size: str) -> float:
     return float(number) * UNITS[unit.removesuffix("B")]
 
 
+def uses_config_map(pod: Pod) -> bool:
+    """Whether it is a pod of the manifest, which takes the choice of access control from a ConfigMap."""
+    return any("configMapRef" in source for source in pod.spec["containers"][0].get("envFrom", []))
+
+
 def mount_secrets(pod: Pod, root: str) -> dict[str, str]:
     """Writes the files of the chart's Secrets below `root`, and returns the pod's variables with the paths adjusted."""
     mounts = {mount["name"]: mount["mountPath"] for mount in pod.spec["containers"][0]["volumeMounts"]}
     assert set(mounts) == {"data"} | {volume["name"] for volume in pod.spec.get("volumes", [])}, pod.name
     assert list(mounts.values()).count("/tmp") == 1, pod.name
+    secrets = [volume["secret"] for volume in pod.spec["volumes"] if "secret" in volume]
+    assert all(secret["defaultMode"] == 0o440 for secret in secrets), pod.name
     certificate = "-subj /CN=holdfast -addext subjectAltName=DNS:localhost -keyout tls.key -out tls.crt"
     commands = {
         "holdfast-tls": f"openssl req -x509 -newkey ed25519 -nodes {certificate}".split(),
@@ -32,7 +39,8 @@ def mount_secrets(pod: Pod, root: str) -> dict[str, str]:
     for name in commands.keys() & mounts:
         Path(root + mounts[name]).mkdir(parents=True)
         subprocess.run(commands[name], cwd=root + mounts[name], check=True, capture_output=True)
-    return {name: root + value if value.startswith("/") else value for name, value in pod.variables().items()}
+    variables = (CONFIG_MAP if uses_config_map(pod) else {}) | pod.variables()
+    return {name: root + value if value.startswith("/") else value for name, value in variables.items()}
 
 
 binary, manifest, count = sys.argv[1:]
@@ -79,10 +87,20 @@ for pod in pods:
     needed += int(bytes_of(variables.get("HOLDFAST_HTTP_MAX_READ_MEMORY", "512MiB")))
     assert 0.8 < needed / bytes_of(pod.spec["containers"][0]["resources"]["limits"]["memory"]) <= 1, pod.name
     connections = min(int(variables["HOLDFAST_HTTP_MAX_WAITERS"]) + 10_000, 1_000_000)
-    expected = None if "envFrom" in pod.spec["containers"][0] else str(connections)
+    expected = None if "envFrom" in pod.spec["containers"][0] and not uses_config_map(pod) else str(connections)
     assert variables.get("HOLDFAST_HTTP_MAX_CONNECTIONS") == expected, pod.name
     assert variables["HOLDFAST_CLUSTER_HEADLESS_SERVICE_HOST"] == f"{headless['metadata']['name']}.default.svc"
     with tempfile.TemporaryDirectory() as directory:
         image = {"HOLDFAST_SERVER_LISTEN": "[::]:4437", "HOLDFAST_SERVER_DATA_DIR": f"{directory}/data"}
         environment = image | mount_secrets(pod, directory)
         subprocess.run([binary, "config", "check"], env=environment, check=True, stdout=subprocess.DEVNULL)
+
+# Nothing but the operator's choice lets a node start.
+choices = {"HOLDFAST_ACCESS_RULES", "HOLDFAST_ACCESS_REQUIRED"}
+with tempfile.TemporaryDirectory() as directory:
+    environment = image | mount_secrets(pods[0], directory)
+    assert len(choices & environment.keys()) == 1
+    undecided = {name: value for name, value in environment.items() if name not in choices}
+    refusal = subprocess.run([binary, "config", "check"], env=undecided, capture_output=True, text=True, check=False)
+    assert refusal.returncode == 2, refusal.stderr
+    assert "access.rules" in refusal.stderr and "access.required" in refusal.stderr, refusal.stderr

@@ -5,6 +5,7 @@ import contextlib
 import os
 import subprocess
 import threading
+import urllib.error
 import urllib.request
 
 from control_plane import WORK, api
@@ -16,6 +17,16 @@ NAMESPACE = "/api/v1/namespaces/default"
 def address(node: int) -> str:
     """The IP address of a node's pod."""
     return f"127.1.{node // 100}.{node % 100}"
+
+
+def data_of(path: str, reference: Manifest) -> dict[str, str]:
+    """The data of a Secret or a ConfigMap, which may be missing if the reference to it is optional."""
+    try:
+        return dict(api(f"{NAMESPACE}/{path}")["data"])
+    except urllib.error.HTTPError as error:
+        if error.code == 404 and reference.get("optional"):
+            return {}
+        raise
 
 
 class Container:
@@ -31,13 +42,19 @@ class Container:
         mounts = {mount["name"]: root / mount["mountPath"][1:] for mount in self.spec["volumeMounts"]}
         for volume in spec["volumes"]:
             mounts[volume["name"]].mkdir(parents=True, exist_ok=True)
-            if "secret" in volume:
-                for key, value in api(f"{NAMESPACE}/secrets/{volume['secret']['secretName']}")["data"].items():
+            if secret := volume.get("secret"):
+                for key, value in data_of(f"secrets/{secret['secretName']}", secret).items():
                     (mounts[volume["name"]] / key).write_bytes(base64.b64decode(value))
         image = {"HOLDFAST_SERVER_LISTEN": f"{self.ip}:4437", "HOLDFAST_SERVER_DATA_DIR": "/var/lib/holdfast"}
+        is_earlier = self.spec["image"].endswith((":0.3.0", ":earlier"))
+        previous = os.environ.get("HOLDFAST_PREVIOUS") if is_earlier else None
+        if is_earlier and not previous:
+            # The current binary stands in for one that was open by default.
+            image["HOLDFAST_ACCESS_REQUIRED"] = "false"
+        for source in self.spec.get("envFrom", []):
+            image |= data_of(f"configmaps/{source['configMapRef']['name']}", source["configMapRef"])
         variables = image | self.pod.variables() | {"RESOLV_MULTI": "on"}
         self.environment = {key: f"{root}{it}" if it.startswith("/") else it for key, it in variables.items()}
-        previous = os.environ.get("HOLDFAST_PREVIOUS") if self.spec["image"].endswith(":0.3.0") else None
         command = self.spec.get("command", [previous or os.environ["HOLDFAST"]]) + self.spec.get("args", [])
         with open(WORK / f"{name}.log", "wb") as log:
             self.process = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)
@@ -48,6 +65,14 @@ class Container:
         with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=30):
             return True
         return False
+
+    def failures(self) -> list[Manifest]:
+        """Its `containerStatuses` once it has failed, as with `terminationMessagePolicy: FallbackToLogsOnError`."""
+        if not self.process.poll():
+            return []
+        terminated = {"exitCode": self.process.returncode, "message": (WORK / f"{self.pod.name}.log").read_text()}
+        state = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": terminated}}
+        return [{"name": self.spec["name"], **state}]
 
 
 class Kubelet(threading.Thread):
@@ -85,8 +110,10 @@ class Kubelet(threading.Thread):
             file.write(hosts.ljust(4096, "\n"))
         for name, item in pods.items():
             ready = str(name in self.containers and self.containers[name].is_ready())
-            if [condition["status"] for condition in item["status"].get("conditions", [])] != [ready]:
+            failures = self.containers[name].failures() if name in self.containers else []
+            is_new_failure = failures and "containerStatuses" not in item["status"]
+            if is_new_failure or [condition["status"] for condition in item["status"].get("conditions", [])] != [ready]:
                 # An early transition time skips `minReadySeconds`.
                 condition = {"type": "Ready", "status": ready, "lastTransitionTime": "2000-01-01T00:00:00Z"}
-                status = {"phase": "Running", "conditions": [condition]}
+                status = {"phase": "Running", "conditions": [condition], "containerStatuses": failures}
                 api(f"{NAMESPACE}/pods/{name}/status", {"metadata": {"uid": item["metadata"]["uid"]}, "status": status})

@@ -3,7 +3,7 @@
 import subprocess
 
 import yaml
-from statefulset import pods_of
+from statefulset import ACCESS_DIRECTORY, CONFIG_MAP, pods_of
 
 with open("packaging/kubernetes.yaml") as file:
     documents = {document["kind"]: document for document in yaml.safe_load_all(file)}
@@ -16,7 +16,8 @@ for pod in pods:
     command = ["podman", "run", "--detach", f"--name={pod.name}", "--network=pods", f"--ip={hosts[pod.host]}"]
     command += [f"--add-host={host}:{address}" for host, address in hosts.items()]
     command += [f"--add-host=holdfast-nodes.default.svc:{hosts[other.host]}" for other in pods]
-    command += [f"--env={key}={value}" for key, value in pod.variables().items()]
+    command += [f"--env={key}={value}" for key, value in (CONFIG_MAP | pod.variables()).items()]
+    command += [f"--volume=holdfast-config:{ACCESS_DIRECTORY}:ro"]
     command += [f"--user={rights['runAsUser']}:{rights['runAsGroup']}", "--read-only", "--cap-drop=ALL", "--security-opt=no-new-privileges"]
     image = container["image"].split("/")[-1].split(":")[0]
     subprocess.run([*command, image, *container["args"]], check=True, stdout=subprocess.DEVNULL)

@@ -6,6 +6,10 @@ from typing import Any
 
 Manifest = dict[str, Any]
 
+# The ConfigMap that docs/operations/kubernetes.md creates for the manifest.
+ACCESS_DIRECTORY = "/run/secrets/holdfast/access"
+CONFIG_MAP = {"HOLDFAST_ACCESS_RULES": f"{ACCESS_DIRECTORY}/access.toml"}
+
 
 @dataclass(frozen=True)
 class Pod:
@@ -17,7 +21,7 @@ class Pod:
     spec: Manifest
 
     def variables(self) -> dict[str, str]:
-        """The environment of its container."""
+        """The environment of its container, without `envFrom`."""
         fields = {
             "metadata.name": self.name,
             "metadata.namespace": "default",

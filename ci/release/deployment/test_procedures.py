@@ -11,7 +11,7 @@ import control_plane
 from control_plane import CHART, WORK, api, run, spawn, until
 from kubelet import NAMESPACE, Kubelet, address
 
-PREVIOUS = WORK / "previous"
+OPEN, RULES = "access.required=false", "access.secretName=holdfast-access"
 RESTART = "packaging/restart-pods app.kubernetes.io/name=holdfast"
 STATEFULSET = "/apis/apps/v1/namespaces/default/statefulsets/holdfast"
 STREAM = "/v1/stream/kept"
@@ -73,7 +73,7 @@ class Procedures(unittest.TestCase):
     def tearDown(self):
         self.kubelet.stopped.set()
         self.kubelet.join()
-        run("kubectl delete statefulsets,pods,pvc,services,pdb,secrets --all")
+        run("kubectl delete statefulsets,pods,pvc,services,pdb,secrets,configmaps --all")
 
     def write(self):
         until("three pods are ready", lambda: len(ready()) == 3)
@@ -86,7 +86,7 @@ class Procedures(unittest.TestCase):
     def create_rules(self):
         rules = WORK / f"{self.id()}.toml"
         self.token = run(f"$HOLDFAST token create app --rights read,append,create --file {rules}").strip()
-        run(f"kubectl create secret generic rules --from-file access.toml={rules}")
+        run(f"kubectl create secret generic holdfast-access --from-file access.toml={rules}")
 
     def stop_machine(self):
         self.kubelet.down = {"holdfast-1"}
@@ -102,27 +102,27 @@ class Procedures(unittest.TestCase):
 
     def test_a_release_of_the_previous_chart_upgrades_in_place(self):
         self.create_rules()
-        run(f"helm install holdfast {PREVIOUS / CHART} --set access.secretName=rules")
+        run(f"helm install holdfast {WORK}/0.6.0/{CHART} --set {RULES},image.tag=earlier")
         self.write()
         run(f"helm upgrade holdfast {CHART} --reuse-values --dry-run=server")
         upgrade("image.tag=next", "remove settings of access")
         self.stop_machine()
-        upgrade("access.secretName=rules,image.tag=next", "pod holdfast-1 is not ready")
+        upgrade(f"{RULES},image.tag=next", "pod holdfast-1 is not ready")
         self.kubelet.down = set()
         self.assert_kept(1, 2, 3)
-        upgrade("access.secretName=rules,image.tag=next")
+        upgrade(f"{RULES},image.tag=next")
         until("the pods are updated", lambda: ready() == ["next"] * 3)
         self.assert_kept(1, 2, 3)
 
     def test_a_degraded_release_of_the_previous_chart_can_switch_its_strategy(self):
-        run(f"helm install holdfast {PREVIOUS / CHART}")
+        run(f"helm install holdfast {WORK}/0.3.0/{CHART}")
         self.write()
+        run(f"helm upgrade holdfast {CHART} --reuse-values", "these values have no access rules")
         self.stop_machine()
         before = uids(2, 3)
-        upgrade("storage.updateStrategy=OnDelete", "First switch to OnDelete")
-        run(re.search("kubectl patch.*", upgrade("image.tag=next", "is not ready"))[0])
-        # The previous image must accept the variables of this chart.
-        upgrade("image.tag=0.3.0")
+        upgrade(f"{OPEN},storage.updateStrategy=OnDelete", "First switch to OnDelete")
+        run(re.search("kubectl patch.*", upgrade(f"{OPEN},image.tag=next", "is not ready"))[0])
+        upgrade(f"{OPEN},image.tag=next")
         self.assertEqual(uids(2, 3), before)
         run("kubectl delete pod holdfast-1")
         self.kubelet.down = set()
@@ -130,12 +130,16 @@ class Procedures(unittest.TestCase):
         run(f"helm upgrade holdfast {CHART} --reuse-values")
 
     def test_the_manifest_stops_no_second_pod(self):
-        run(f"kubectl apply --filename {PREVIOUS}/packaging/kubernetes.yaml")
+        run(f"kubectl apply --filename {WORK}/0.3.0/packaging/kubernetes.yaml")
         self.write()
-        self.stop_machine()
         before = uids(2, 3)
         run("kubectl apply --filename packaging/kubernetes.yaml")
         wait_for_controller()
+        # Without a choice of access control, the first pod does not start.
+        self.assertIn("access.required", run(RESTART, "holdfast-1 does not start"))
+        self.assertEqual(uids(2, 3), before)
+        run("kubectl create configmap holdfast --from-literal HOLDFAST_ACCESS_REQUIRED=false")
+        self.stop_machine()
         # As if pod 1 had failed after its own turn.
         restart = spawn(f"{RESTART},apps.kubernetes.io/pod-index!=1")
         wait_for_log("restart-pods", "waiting until the other pods are ready")
@@ -147,29 +151,42 @@ class Procedures(unittest.TestCase):
         self.assertNotIn("0.3.0", ready())
 
     def test_pods_that_are_all_unready_are_replaced(self):
-        apply_template("storage.updateStrategy=OnDelete,env.HOLDFAST_HTTP_MAX_BODY=invalid")
+        apply_template(f"{OPEN},storage.updateStrategy=OnDelete,env.HOLDFAST_HTTP_MAX_BODY=invalid")
         until("all pods have started", lambda: [it["status"]["phase"] for it in pods().values()] == ["Running"] * 3)
-        apply_template("storage.updateStrategy=OnDelete")
+        apply_template(f"{OPEN},storage.updateStrategy=OnDelete")
         run(RESTART)
         self.write()
 
-    def test_a_template_without_the_access_rules_exposes_nothing(self):
+    def test_only_an_explicit_choice_opens_a_protected_cluster(self):
         self.create_rules()
-        apply_template("access.secretName=rules")
+        apply_template(RULES)
         self.write()
-        apply_template("storage.replicas=4")
+        run(f"helm template holdfast {CHART}", "these values have no access rules")
+        apply_template(f"{OPEN},storage.replicas=4,storage.updateStrategy=OnDelete")
         wait_for_log("holdfast-4", "the cluster requires access control")
-        apply_template("image.tag=next")
-        wait_for_log("holdfast-3", "requires access control")
-        apply_template("allowRemoval={access},image.tag=open")
-        until("the pods are updated", lambda: ready() == ["open"] * 3)
+        apply_template(f"{OPEN},storage.updateStrategy=OnDelete")
+        until("the fourth pod is gone", lambda: len(pods()) == 3)
+        run(RESTART)
         self.token = None
         self.assert_kept(1, 2, 3)
 
-    def test_a_template_with_new_zones_extends_the_cluster(self):
-        apply_template("")
+    def test_rules_and_a_cluster_secret_are_added_node_by_node(self):
+        template = f"helm template holdfast {CHART} --set {OPEN} --show-only templates/statefulsets.yaml"
+        remove_secret = "kubectl set env --local --filename - HOLDFAST_CLUSTER_SECRET- --output yaml"
+        run(f"{template} | {remove_secret} | kubectl apply --filename -")
+        run(f"{template.replace('statefulsets', 'services')} | kubectl apply --filename -")
         self.write()
-        apply_template("zones={a,b,c}")
+        self.create_rules()
+        for tag, values in ("accepting", ",env.HOLDFAST_CLUSTER_PLAIN=accept"), ("refusing", ""):
+            apply_template(f"{RULES},image.tag={tag}{values}")
+            until("the pods are updated", lambda tag=tag: ready() == [tag] * 3)
+            self.assert_kept(1, 2, 3)
+        self.assertRaisesRegex(OSError, "401", request, 1, STREAM)
+
+    def test_a_template_with_new_zones_extends_the_cluster(self):
+        apply_template(OPEN)
+        self.write()
+        apply_template(OPEN + ",zones={a,b,c}")
         self.assert_kept(1, 2, 3, 101, 201, 301)
 
     @contextlib.contextmanager
@@ -186,9 +203,9 @@ class Procedures(unittest.TestCase):
         self.assert_kept(1, 2, 3)
 
     def test_recover_in_maintenance_mode(self):
-        upgrade("cluster.groups=1")
+        upgrade(f"{OPEN},cluster.groups=1")
         self.write()
-        with self.maintenance("cluster.groups=1", 2) as directory:
+        with self.maintenance(f"{OPEN},cluster.groups=1", 2) as directory:
             self.execute(3, f"tar -c . | tar -xC {directory} --one-top-level=from-3")
             self.execute(2, f"holdfast recover --from {directory}/from-3")
             for node in (1, 3):
@@ -199,7 +216,7 @@ class Procedures(unittest.TestCase):
         creation = urllib.request.Request(f"{STORE}/streams", method="PUT")
         until("the S3 bucket exists", lambda: urllib.request.urlopen(creation))
         values = f"s3.bucket=streams,s3.endpoint={STORE},s3.region=us-east-1,s3.addressing=path,s3.secretName=s3"
-        values += ",serviceAccount.create=true,cluster.groups=1,env.HOLDFAST_COLD_RECORD_EVERY=1s"
+        values += f",{OPEN},serviceAccount.create=true,cluster.groups=1,env.HOLDFAST_COLD_RECORD_EVERY=1s"
         upgrade(values)
         self.write()
         until("a backup exists", lambda: b"backup_age_ms" in request(1, "/cluster/nodes"))

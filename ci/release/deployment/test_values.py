@@ -5,6 +5,8 @@ import unittest
 import control_plane
 from control_plane import CHART, api, run, until
 
+OPEN = "access.required=false"
+JWT = "env.HOLDFAST_ACCESS_JWT_ISSUER=issuer,env.HOLDFAST_ACCESS_JWT_AUDIENCE=streams"
 SECURED = "access.secretName=rules,tls.secretName=certificate,s3.bucket=streams"
 ZONES = "zones={a,b,c},storage.replicasPerZone=2"
 
@@ -35,13 +37,17 @@ SETTINGS = [
     (SECURED, "s3.bucket=streams,allowRemoval={access}", "remove settings of tls."),
     (SECURED, "allowRemoval={access,tls,s3}", None),
     (SECURED, f"{SECURED},image.tag=next", None),
-    ("env.HOLDFAST_ACCESS_JWT_KEYS=/keys", "image.tag=next", "remove settings of access."),
+    (f"{JWT},env.HOLDFAST_ACCESS_JWT_KEYS=/keys", "image.tag=next", "remove settings of access."),
     ("envFrom[0].secretRef.name=jwt", "image.tag=next", "remove settings of envFrom."),
+    (SECURED, "allowRemoval={access,tls,s3},access.required=true", "these values have no access rules"),
+    ("", "cluster.secretName=short", "the Secret short has no valid cluster secret"),
 ]
 
 
 def helm(command, release, values, error=None):
-    return run(f"helm {command} {release} {CHART} --namespace values --set '{values}'", error)
+    """The cluster is open, unless the values say something about access control."""
+    choice = "" if "access." in values or "_ACCESS_" in values else f"--set {OPEN}"
+    return run(f"helm {command} {release} {CHART} --namespace values {choice} --set '{values}'", error)
 
 
 def has_all_pods():
@@ -58,6 +64,7 @@ class Values(unittest.TestCase):
         releases = {before: f"r{index}" for index, (before, _, _) in enumerate(UPGRADES + SETTINGS)}
         for before, release in releases.items():
             helm("install --create-namespace", release, before)
+        run("kubectl create secret generic short --namespace values --from-literal cluster-secret=short")
         until("the claims exist", has_all_pods)
         for before, after, error in UPGRADES + SETTINGS:
             helm("upgrade --dry-run=server", releases[before], after, error)

@@ -74,9 +74,12 @@ tls:
   # An existing Secret with the keys `tls.crt` and `tls.key`. Clients and probes then use HTTPS.
   secretName: ""
 
+# Set one of these two, unless `env` configures JWTs.
 access:
-  # An existing Secret with the key `access.toml`: see docs/operations/security.md. Without access rules, every client may read and write everything.
+  # An existing Secret with the key `access.toml`, which has the access rules: see docs/operations/security.md.
   secretName: ""
+  # If false, everyone who reaches the pods may read, write and delete all streams.
+  required: true
 
 # Cold storage and continuous backup: see docs/operations/cold.md. `bucket` enables them.
 # To keep earlier states of the backup, add `HOLDFAST_COLD_BACKUP_RETENTION: 7d` to `env`.
@@ -109,18 +112,17 @@ ingress:
 
 # The numbers of nodes that `holdfast cluster remove` has removed. An upgrade that would stop any other node is rejected.
 removedNodes: []
-# What an upgrade may remove: any of access, tls, s3 and envFrom. Clear it after the pods have restarted. With `access`,
-# the chart does not turn on `access.required`, which images before 0.4 reject; it recognizes them only by their tag.
+# What an upgrade may remove: any of access, tls, s3 and envFrom. Clear it after the upgrade.
 allowRemoval: []
 # Pods run no server, so that `kubectl exec` can run `holdfast restore` or `holdfast recover` on their volumes.
 maintenance: false
 
 # Further settings of all nodes, such as `HOLDFAST_HTTP_MAX_BODY: 8MiB`.
 env: {}
-# Secrets and ConfigMaps with further variables, such as `HOLDFAST_ACCESS_JWT_SECRET`. If only these configure access
-# control, add `HOLDFAST_ACCESS_REQUIRED: true` to `env`.
+# Secrets and ConfigMaps with further variables, such as `HOLDFAST_ACCESS_JWT_SECRET`. The issuer and the audience of
+# JWTs belong in `env`, where the chart can check them.
 envFrom: []
-# For further files, such as `tls.client_ca`.
+# For further files, such as `tls.client_ca`. Give the volume of a Secret `defaultMode: 0440`.
 volumes: []
 volumeMounts: []
 # HTTPS if `env` sets `tls.certificate`. `tls.secretName` implies it.

@@ -28,14 +28,7 @@ HOLDFAST_TLS_KEY: {{ $path }}/tls/tls.key
 {{- if (.Values.access).secretName }}
 HOLDFAST_ACCESS_RULES: {{ $path }}/access/access.toml
 {{- end }}
-{{- $env := default dict .Values.env }}
-{{- $hasAccess := or (.Values.access).secretName $env.HOLDFAST_ACCESS_RULES $env.HOLDFAST_ACCESS_JWT_KEYS $env.HOLDFAST_ACCESS_JWT_SECRET }}
-{{- $mayRemove := has "access" (default list .Values.allowRemoval) }}
-{{- if regexMatch `^v?0\.[0-3]([^0-9]|$)` (default "" .Values.image.tag) }}
-{{- /* These versions reject the variable. */}}
-{{- else if and $hasAccess (not $mayRemove) }}
-HOLDFAST_ACCESS_REQUIRED: "true"
-{{- else if and $mayRemove (not $hasAccess) }}
+{{- if eq (toString (.Values.access).required) "false" }}
 HOLDFAST_ACCESS_REQUIRED: "false"
 {{- end }}
 {{- $s3 := default dict .Values.s3 }}

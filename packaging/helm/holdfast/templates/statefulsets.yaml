@@ -1,5 +1,7 @@
 {{- include "holdfast.checkLayout" . }}
 {{- include "holdfast.checkRemovals" . }}
+{{- include "holdfast.checkAccess" . }}
+{{- include "holdfast.checkPeerSecret" . }}
 {{- include "holdfast.checkRollout" . }}
 {{- $strategy := include "holdfast.updateStrategy" . }}
 {{- $name := include "holdfast.name" . }}
@@ -138,6 +140,7 @@ spec:
           {{- else }}
           args: [serve]
           {{- end }}
+          terminationMessagePolicy: FallbackToLogsOnError
           ports:
             - name: http
               containerPort: 4437
@@ -203,7 +206,7 @@ spec:
               value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}
             {{- end }}
           {{- if not $.Values.maintenance }}
-          # Only readiness depends on other nodes. Earlier versions read the whole journal before /healthz responds.
+          # Only readiness depends on other nodes.
           startupProbe:
             httpGet: &alive
               path: /healthz
