@@ -125,6 +125,7 @@ class Cluster:
     def __init__(self, directory: Path, binary: Path, s3: str, prefix: str, nodes: int) -> None:
         self.addresses = free_addresses(nodes)
         self.binary = directory / "holdfast"
+        self.authorization: dict[str, str] = {}
         self.configs = [directory / f"node{number}/holdfast.toml" for number in range(1, nodes + 1)]
         routes = json.dumps(self.addresses)
         for number, (address, config) in enumerate(zip(self.addresses, self.configs, strict=True), 1):
@@ -157,6 +158,7 @@ class Cluster:
 
     def send(self, node: int, method: str, path: str, body: str = "", headers: Mapping[str, str] = JSON) -> Response:
         """Begins with this node, and tries the others in turn."""
+        headers = {**headers, **self.authorization}
         deadline = time.monotonic() + TIMEOUT
         while not (response := request(self.addresses[node % len(self.addresses)], method, path, body, headers)):
             assert time.monotonic() < deadline, f"no node responds to {method} {path}"
@@ -394,7 +396,9 @@ def check_upgrade(old: Path, new: Path, directory: Path, s3: str) -> None:
     )
 
 
-def main(old: Path, new: Path, directory: Path) -> None:
+def main(check: Callable[[Path, Path, Path, str], None]) -> None:
+    """Runs a check with the arguments of this process, and the address of an object store."""
+    old, new, directory = (Path(argument).resolve() for argument in sys.argv[1:])
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     print(f"the logs are in {directory}", flush=True)
@@ -405,8 +409,8 @@ def main(old: Path, new: Path, directory: Path) -> None:
     [s3] = free_addresses(1)
     with process(directory / "s3.log", ROOT / "ci/harness/s3/moto", s3.split(":")[1], "tied"):
         until("the S3 bucket exists", lambda: (it := request(s3, "PUT", "/streams", headers={})) and it.status == 200)
-        check_upgrade(old, new, directory, s3)
+        check(old, new, directory, s3)
 
 
 if __name__ == "__main__":
-    main(*(Path(argument).resolve() for argument in sys.argv[1:]))
+    main(check_upgrade)
