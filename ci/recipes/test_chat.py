@@ -139,7 +139,8 @@ class Application:
     def start_node(self):
         *preparation, serve = NODE
         self.run(*preparation)
-        config = self.directory / re.fullmatch(r"holdfast serve --config (\S+)", serve)[1]
+        assert serve == "holdfast serve"
+        config = self.directory / "holdfast.toml"
         rules = self.directory / re.search(r'(?m)^rules = "(.*)"$', config.read_text())[1]
         [self.node] = self.resources.enter_context(start_server(settings={"access.rules": str(rules)})).nodes
         self.env["HOLDFAST_URL"] = self.node.url
@@ -149,6 +150,8 @@ class Application:
         self.holdfast = self.resources.enter_context(Holdfast(self.node.url, token=token))
         self.subscription = self.holdfast.subscription("chats")
         passwords = self.directory / "passwords.json"
+        for secret in (self.directory / "backend.token", passwords):
+            assert secret.stat().st_mode & 0o077 == 0, f"other users can access {secret.name}"
         self.passwords = json.loads(passwords.read_text()) | {"bob/../ann": "secret"}
         passwords.write_text(json.dumps(self.passwords))
 
@@ -262,11 +265,12 @@ def test_the_node_does_not_restart_without_its_access_rules(tmp_path):
                 until(is_serving)
             finally:
                 node.kill()
+        (tmp_path / "holdfast.toml").unlink()
         restart = subprocess.run(
             ["holdfast", "serve"], cwd=tmp_path, env=env, capture_output=True, text=True, timeout=TIMEOUT, check=False
         )
     assert restart.returncode != 0
-    assert "access.required" in restart.stderr
+    assert "requires access control" in restart.stderr
 
 
 def test_an_answer_resumes_after_a_reload_and_after_restarts(app, window):

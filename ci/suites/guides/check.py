@@ -5,6 +5,7 @@
 The examples of a guide run in order, in one shell and an empty directory. They are its `sh` blocks, and its `js` blocks
 that begin with an import, which are complete programs. Every command must succeed. A `text` block that directly follows
 an example is its expected standard output. A program runs twice, as after a crash, and must print the same both times.
+The final check of the production checklist runs too, against a protected, an open and a local node.
 """
 
 import contextlib
@@ -24,6 +25,24 @@ TIMEOUT_SECONDS = 120
 START_NODE = "holdfast serve 2>node.log &\nuntil holdfast health; do kill -0 $!; sleep 0.1; done\n"
 EXAMPLE = re.compile(r"^```(sh|js(?=\nimport ))\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.MULTILINE | re.DOTALL)
 RUN_PROGRAM = "cat >example.mjs <<'END'\n{}END\nnode example.mjs\n"
+# Defines `final_check MODE`, which starts a node with TLS in that mode, and prints whether `checklist.sh` passes.
+FINAL_CHECK = r"""
+holdfast cluster init localhost:4437
+. cluster/admin.env
+files=cluster/node1
+# A node without a cluster is ready sooner.
+sed '/^\[cluster\]$/,/^$/d' $files/holdfast.toml >$files/protected.toml
+sed '/^\[access\]$/,/^$/d' $files/protected.toml >$files/local.toml
+printf '[access]\nrequired = false\n' | cat $files/local.toml - >$files/open.toml
+final_check() {
+  holdfast serve --config $files/$1.toml --data-dir $1 2>$1.log &
+  # A healthy node, so that only its mode can fail the check.
+  until holdfast cluster status >&2; do kill -0 $!; sleep 0.1; done
+  if bash checklist.sh >&2; then echo "$1 passes"; else echo "$1 fails"; fi
+  kill -KILL $!
+  wait $! || true
+}
+"""
 
 
 @dataclass(frozen=True)
@@ -44,6 +63,19 @@ class Guide:
         return examples
 
 
+class Checklist(Guide):
+    """The commands of this section must succeed only on a protected node."""
+
+    def examples(self) -> list[tuple[str, str]]:
+        [(commands, _)] = super().examples()
+        return [
+            (f"cat >checklist.sh <<'CHECKLIST'\n{commands}CHECKLIST\n{FINAL_CHECK}", ""),
+            ("final_check protected\n", "protected passes"),
+            ("final_check open\n", "open fails"),
+            ("final_check local\n", "local fails"),
+        ]
+
+
 GUIDES = (
     Guide("guides/forks.md"),
     Guide("guides/reading.md"),
@@ -56,6 +88,7 @@ GUIDES = (
     Guide("operations/clusters.md", "Three nodes on one machine"),
     Guide("operations/clusters.md", "A secured cluster"),
     Guide("operations/clusters.md", "Example of adding a node"),
+    Checklist("operations/production.md", "Final check"),
 )
 
 

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { Server } from "../../harness/client.mjs";
 import { until } from "../examples/programs.mjs";
+import { authorization } from "./authorization.mjs";
 import { caddy, folder, nginx, start, stop } from "./servers.mjs";
 
 const TEXT = { "content-type": "text/plain" };
@@ -113,6 +115,20 @@ async function operators(base) {
   for (const path of ["/metrics", "/cluster/status", "/app/metrics", "/readyz"]) {
     assert.equal((await call("GET", base + path)).status, 404, path);
   }
+}
+
+/** A local node rejects what the page's nginx forwards. */
+async function localNode() {
+  const node = await Server.create("local");
+  await node.start({ without: "access" });
+  await node.ready();
+  const path = "/v1/stream/demo/local";
+  await create(node.url + path);
+  const proxy = await nginx("nginx-with-a-local-node", node.address, false);
+  const forwarded = await call("GET", proxy.url + path);
+  assert.equal(forwarded.status, 403);
+  assert.match(forwarded.text, /local_only/);
+  assert.equal((await call("GET", proxy.bare + path)).status, 200, "a bare proxy_pass marks no request");
 }
 
 async function fromCache(base) {
@@ -275,6 +291,8 @@ try {
   await Promise.all([
     check("Chromium: EventSource", browser, plain.url, other),
     check("Chromium: EventSource of a recreated stream", recreated, cached.url, other),
+    check("nginx that authorizes", authorization, upstream),
+    check("nginx with a local node", localNode),
   ]);
 } catch (error) {
   failed++;

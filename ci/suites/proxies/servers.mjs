@@ -63,11 +63,13 @@ function adapted(text, words) {
   return text;
 }
 
-/** nginx with the configuration of the page, optionally with the cache and its lock, and a second server with nginx's defaults. */
-export async function nginx(name, upstream, withCache, withLock = false) {
-  const place = folder(name), [port, bare] = [await freePort(), await freePort()];
-  const site = adapted(blocks("nginx")[0], [["127.0.0.1:4437", upstream], ["listen 80;", `listen 127.0.0.1:${port};`]]);
-  const cache = withCache ? adapted(blocks("Caching")[0], [["/var/cache/nginx/holdfast", join(place, "cache")]]) : "";
+/**
+ * Starts nginx with these directives in its `http` block, and its files in `place`.
+ * @param {string} name
+ * @param {string} place
+ * @param {string} directives
+ */
+function startNginx(name, place, directives) {
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) => `${kind}_temp_path ${join(place, kind)};`);
   writeFileSync(join(place, "nginx.conf"), `
     ${process.getuid() === 0 ? "user root;" : ""}
@@ -77,17 +79,46 @@ export async function nginx(name, upstream, withCache, withLock = false) {
     http {
       access_log off;
       ${temporary.join("\n")}
-      ${cache}
-      ${withLock ? blocks("Collapsing long-polls")[0] : ""}
-      ${site}
-      server {
-        listen 127.0.0.1:${bare};
-        location / { proxy_pass http://${upstream}; }
-      }
+      ${directives}
     }`);
   start(name, "nginx", ["-p", place, "-c", join(place, "nginx.conf"), "-e", "stderr"]);
+}
+
+/** nginx with the configuration of the page, optionally with the cache and its lock, and a second server with nginx's defaults. */
+export async function nginx(name, upstream, withCache, withLock = false) {
+  const place = folder(name), [port, bare] = [await freePort(), await freePort()];
+  const site = adapted(blocks("nginx")[0], [["127.0.0.1:4437", upstream], ["listen 80;", `listen 127.0.0.1:${port};`]]);
+  const cache = withCache ? adapted(blocks("Caching")[0], [["/var/cache/nginx/holdfast", join(place, "cache")]]) : "";
+  startNginx(name, place, `
+    ${cache}
+    ${withLock ? blocks("Collapsing long-polls")[0] : ""}
+    ${site}
+    server {
+      listen 127.0.0.1:${bare};
+      location / { proxy_pass http://${upstream}; }
+    }`);
   await answers(`http://127.0.0.1:${port}/nothing`, 404);
   return { url: `http://127.0.0.1:${port}`, bare: `http://127.0.0.1:${bare}` };
+}
+
+/**
+ * nginx with the page's configuration that authorizes requests, and with one user.
+ * @param {string} upstream
+ * @param {string} user
+ * @param {string} password
+ */
+export async function authorizingNginx(upstream, user, password) {
+  const name = "nginx-that-authorizes";
+  const place = folder(name), port = await freePort();
+  const users = join(place, "htpasswd");
+  writeFileSync(users, `${user}:{PLAIN}${password}\n`, { mode: 0o600 });
+  startNginx(name, place, adapted(blocks("Access rules in a proxy")[0], [
+    ["127.0.0.1:4437", upstream],
+    ["listen 80;", `listen 127.0.0.1:${port};`],
+    ["/etc/nginx/demo.htpasswd", users],
+  ]));
+  await answers(`http://127.0.0.1:${port}/nothing`, 403);
+  return `http://127.0.0.1:${port}`;
 }
 
 /** Caddy with the configuration of the page, without a certificate. */
