@@ -1,7 +1,7 @@
 // Checks of what a browser can do with a node that has no access setting.
 import assert from "node:assert/strict";
 
-import { link, OTHER_SITE, shows, TEXT } from "./harness.mjs";
+import { OTHER_SITE, shows, TEXT } from "./harness.mjs";
 import { servePage } from "./sites.mjs";
 
 /** @typedef {import("./harness.mjs").Node} Node */
@@ -73,7 +73,7 @@ export async function behindProxy(node) {
   const page = await node.open("#/", { expected: /status of 403/ });
   await shows(page, "h1", "Streams");
   await page.setExtraHTTPHeaders({ "x-forwarded-for": "192.0.2.1" });
-  await link(page, "Subscriptions").click();
+  await page.goto(`${node.url}/#/subscriptions`);
   await shows(page, "main", /serves only its own machine[^]*access\.rules/);
   assert.equal(await page.getByText("Sign in").count(), 0);
 }
