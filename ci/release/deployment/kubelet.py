@@ -16,7 +16,7 @@ NAMESPACE = "/api/v1/namespaces/default"
 
 def address(node: int) -> str:
     """The IP address of a node's pod."""
-    return f"127.1.{node // 100}.{node % 100}"
+    return f"10.1.{node // 100}.{node % 100}"
 
 
 def data_of(path: str, reference: Manifest) -> dict[str, str]:
