@@ -1,14 +1,24 @@
-//! `holdfast config check`: everything that `serve` validates, without a lock, a write or a request.
+//! `holdfast config check`: everything that `serve` validates, without a lock or a write.
 
-use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use clap::Args;
-use net::rt::{self, TcpListener};
+use net::{
+    encryption::Encryption,
+    rt::{self, TcpListener},
+};
 use node::{
-    StartError,
-    cluster::{ClusterMembership, IdentityError, MembershipSettings, quarantine},
-    config::{Config, LogFormat},
-    server::check_required_access,
+    cluster::{
+        ClusterMembership, IdentityError, MembershipSettings,
+        protection::{self, ProtectionError},
+        quarantine,
+    },
+    config::{AccessMode, Config, LogFormat},
 };
 use rustix::{
     fs::{Access, access},
@@ -28,7 +38,7 @@ use crate::{
 /// Arguments of `holdfast config check`.
 #[derive(Args)]
 pub(crate) struct CheckArgs {
-    /// Configuration file. If omitted, only environment variables and flags are checked.
+    /// Configuration file. Default: ./holdfast.toml, if it exists.
     #[arg(conflicts_with = "config")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -36,6 +46,7 @@ pub(crate) struct CheckArgs {
 }
 
 pub(crate) fn check(args: CheckArgs) -> Result<(), Failure> {
+    check_default_file(args.file.as_deref())?;
     let checked = args.settings.or_file(args.file).read();
     // `log.format` is for the node's log, not for this command.
     log::set_format(LogFormat::Text);
@@ -44,9 +55,11 @@ pub(crate) fn check(args: CheckArgs) -> Result<(), Failure> {
     checked.warnings.iter().for_each(|warning| warn(warning));
     let config = checked.config;
     let checking = async {
-        let mut warnings = Resources::load(&config).await?.warnings();
+        let resources = Resources::load(&config).await?;
+        let mut warnings = Vec::from_iter(config.open_warning());
+        warnings.extend(resources.warnings());
         warnings.extend(settings::secret_warnings(&config));
-        warnings.extend(check_data_directory(&config).await?);
+        warnings.extend(check_data_directory(&config, resources.encryption).await?);
         warnings.extend(privacy::warning(config.server.data_dir.as_ref()));
         warnings.extend(foreign_addresses(&config).await);
         Ok(warnings)
@@ -56,9 +69,24 @@ pub(crate) fn check(args: CheckArgs) -> Result<(), Failure> {
     print(config.to_toml().trim_end())
 }
 
+/// A node of 0.6.0 without `--config` checks `/dev/null` before a rolling restart. Its next start would read a file that
+/// it has ignored so far, and that may name another data directory.
+fn check_default_file(checked: Option<&Path>) -> Result<(), Failure> {
+    match settings::default_file().filter(|_| checked == Some(Path::new("/dev/null"))) {
+        None => Ok(()),
+        Some(file) => Err(Failure::refused(format!(
+            "`serve` now reads {} in its working directory: move the file away, or restart the node with it by hand",
+            file.display()
+        ))),
+    }
+}
+
 /// Compares the configuration with the identity in its data directory, if that exists. A lack of permission is only a warning, because
 /// the node may run as another user.
-async fn check_data_directory(config: &Config) -> Result<Option<String>, Failure> {
+async fn check_data_directory(
+    config: &Config,
+    encryption: Option<Arc<dyn Encryption>>,
+) -> Result<Option<String>, Failure> {
     let path = &config.server.data_dir;
     let unchecked =
         |error: &dyn std::fmt::Display| Ok(Some(format!("server.data_dir: {path} was not checked: {error}")));
@@ -70,19 +98,32 @@ async fn check_data_directory(config: &Config) -> Result<Option<String>, Failure
         Err(error) => return unchecked(&io::Error::from(error)),
     }
     let disk: Arc<dyn Disk> = Arc::new(LocalDisk::open_read_only(path).map_err(Failure::refused)?);
-    match check_required_access(&config.access, disk.clone()).await {
-        Ok(()) => {}
-        Err(StartError::AccessMarker(error)) => return unchecked(&error),
-        Err(error) => return Err(Failure::refused(format!("server.data_dir: {path}: {error}"))),
+    let refused = |error: &dyn std::fmt::Display| Err(Failure::refused(format!("server.data_dir: {path}: {error}")));
+    match protection::is_protected(disk.clone()).await {
+        Ok(true) if config.access.mode() == AccessMode::Local => return refused(&ProtectionError::RulesMissing),
+        Ok(_) => {}
+        Err(error) => return unchecked(&error),
     }
     // The next start replaces the identity.
     if quarantine::is_ordered(&*disk).await.unwrap_or(false) {
         return Ok(None);
     }
     match ClusterMembership::open(disk, MembershipSettings::of(config)).await {
-        Ok(_) => Ok(None),
+        Ok(membership) => check_peers(&membership, encryption).await.map(|()| None),
         Err(IdentityError::Io(error)) if error.kind() == io::ErrorKind::PermissionDenied => unchecked(&error),
-        Err(error) => Err(Failure::refused(format!("server.data_dir: {path}: {error}"))),
+        Err(error) => refused(&error),
+    }
+}
+
+/// Keeps a rolling restart that adds a secret from cutting its first node off.
+async fn check_peers(membership: &ClusterMembership, encryption: Option<Arc<dyn Encryption>>) -> Result<(), Failure> {
+    let Some(encryption) = encryption else { return Ok(()) };
+    match membership.members_lost_by(encryption).await.first() {
+        None => Ok(()),
+        Some(address) => Err(Failure::refused(format!(
+            "cluster.plain: the member at {address} does not authenticate its peers yet, so this node could not connect to \
+             it after a restart: set cluster.plain = \"accept\" until every node has the secret, or stop all nodes first"
+        ))),
     }
 }
 

@@ -261,12 +261,9 @@ fn run(command: Command) -> ExitCode {
             return run_client(|variables, io| args.run(variables, io));
         }
         Command::Token(command) => command.run().and_then(print),
-        Command::Serve(args) => {
-            args.settings.warn_of_ignored_file();
-            serve::serve(args)
-        }
+        Command::Serve(args) => serve::serve(args),
         Command::Demo(args) => demo::run(&args),
-        Command::DemoNode(args) => demo::exit_with_parent().and_then(|()| serve::serve(args)),
+        Command::DemoNode(args) => demo::exit_with_parent().and_then(|()| serve::serve(args.self_contained())),
         Command::Restore(args) => backup::restore(args),
         Command::Salvage(args) => salvage::salvage(args),
         Command::Recover(args) => recover::recover(args),

@@ -94,10 +94,12 @@ impl RestartCheck for NextStart {
             let Some(version) = version.trim().strip_prefix("holdfast ") else {
                 return Err(CheckError::NotHoldfast(self.binary.clone()).into());
             };
-            // A file and variables instead of flags: every version accepts these, so a downgrade is checked, too.
+            // Without `--config`, the next binary decides by itself whether it reads a file.
             let mut check = Command::new(&self.binary);
-            let file = self.args.file().unwrap_or(Path::new("/dev/null"));
-            check.args(["config", "check", "--"]).arg(file);
+            check.args(["config", "check"]);
+            if let Some(file) = self.args.named_file() {
+                check.arg("--config").arg(Path::new(".").join(file));
+            }
             self.output("config check", check.envs(self.args.flags_as_variables()))
                 .await?;
             // If only the next binary can read the configuration, its check must suffice.

@@ -75,7 +75,14 @@ pub(crate) fn salvage(args: SalvageArgs) -> Result<(), Failure> {
         }
         let mut io = crate::standard_streams();
         let rules = crate::access::readable_rules(&config.access);
-        let saving = cli::save_salvaged(salvaged, rules, &args.file, args.json, progress, &mut io);
+        let saving = cli::save_salvaged(
+            (salvaged, examined.disk.clone()),
+            rules,
+            &args.file,
+            args.json,
+            progress,
+            &mut io,
+        );
         Box::pin(saving).await.map_err(Failure::failed)
     };
     rt::block_on_and_shut_down(saving, CLOSE_TIMEOUT).map_err(no_runtime(Failure::failed))?

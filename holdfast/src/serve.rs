@@ -49,10 +49,18 @@ pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Args)]
 pub(crate) struct ServeArgs {
     #[command(flatten)]
-    pub(crate) settings: ConfigArgs,
-    /// Store data in a new temporary directory, and delete it on exit. For tests and development.
+    settings: ConfigArgs,
+    /// Store data in a new temporary directory, and delete it on exit. For tests and development; ignores ./holdfast.toml.
     #[arg(long, conflicts_with_all = ["data_dir", "join"])]
     temporary: bool,
+}
+
+impl ServeArgs {
+    /// For a node that has nothing to do with the working directory.
+    pub(crate) fn self_contained(mut self) -> Self {
+        self.settings = self.settings.without_default_file();
+        self
+    }
 }
 
 pub(crate) fn serve(
@@ -68,12 +76,17 @@ pub(crate) fn serve(
     if let Some(directory) = &directory {
         let path = directory.path().to_str();
         args = args.with_data_dir(path.ok_or_else(|| Failure::refused("--temporary: TMPDIR is not UTF-8"))?);
+        // Tests start it in a project whose file configures the real deployment.
+        args = args.without_default_file();
     }
     let checked = args.read()?;
     if temporary {
         check_self_contained(&checked.config)?;
     }
     start_log(&checked)?;
+    if let Some(file) = args.file() {
+        tracing::info!(file = %file.display(), "read the configuration");
+    }
     // Without /proc the node still runs, and a rolling restart fails its check.
     let binary = restart::installed_binary().unwrap_or_else(|_| "/proc/self/exe".into());
     let next_start = NextStart {

@@ -9,7 +9,8 @@ use std::{
 
 use clap::Args;
 use node::config::{
-    Checked, Config, ConfigProblem, Location, LogFormat, Overrides, SECRET_FILE_PREFIX, URSULA_PREFIXES,
+    AccessMode, Checked, Config, ConfigProblem, HOW_TO_OPEN, Location, LogFormat, Overrides, SECRET_FILE_PREFIX,
+    URSULA_PREFIXES,
 };
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
@@ -18,7 +19,7 @@ use crate::{Failure, log, text_file};
 /// The configuration of a node, as flags.
 #[derive(Args, Clone)]
 pub(crate) struct ConfigArgs {
-    /// Configuration file (TOML).
+    /// Configuration file (TOML). Default: ./holdfast.toml, if it exists.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Node number, unique in the cluster (server.node_id).
@@ -54,7 +55,12 @@ pub(crate) struct ConfigArgs {
     /// storage, edge or learner (server.role).
     #[arg(long, value_name = "ROLE")]
     role: Option<String>,
+    #[arg(skip)]
+    ignores_default_file: bool,
 }
+
+/// The configuration file if `--config` names none.
+const DEFAULT_FILE: &str = "holdfast.toml";
 
 /// The flags that `--join` implies, unless there is a file or their variable is set.
 const JOIN_DEFAULTS: [(&str, &str); 2] = [("--cluster-name", "holdfast"), ("--bootstrap-node-id", "1")];
@@ -85,20 +91,21 @@ impl ConfigArgs {
         read(self.file(), &self.overrides(), drop).map(|checked| checked.config)
     }
 
+    /// The file that is read.
     pub(crate) fn file(&self) -> Option<&Path> {
+        let default = || default_file().filter(|_| !self.ignores_default_file);
+        self.named_file().or_else(default)
+    }
+
+    /// The file of `--config`.
+    pub(crate) fn named_file(&self) -> Option<&Path> {
         self.config.as_deref()
     }
 
-    /// Warns of a configuration file in the working directory, if none is read.
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the only module that reads the configuration file"
-    )]
-    pub(crate) fn warn_of_ignored_file(&self) {
-        if self.config.is_none() && Path::new("holdfast.toml").is_file() {
-            let message = "holdfast.toml in the working directory is ignored; to use it, pass --config holdfast.toml";
-            log::Notice::new(tracing::Level::WARN, WARNING, message).print();
-        }
+    /// Reads a file only if `--config` names it.
+    pub(crate) fn without_default_file(mut self) -> Self {
+        self.ignores_default_file = true;
+        self
     }
 
     /// With this file, unless `--config` names one.
@@ -135,7 +142,7 @@ impl ConfigArgs {
         ];
         let default = |flag: &str| {
             let (_, value) = JOIN_DEFAULTS.into_iter().find(|(implied, _)| *implied == flag)?;
-            let applies = !self.join.is_empty() && self.config.is_none() && variable(&variable_of(flag)).is_none();
+            let applies = !self.join.is_empty() && self.file().is_none() && variable(&variable_of(flag)).is_none();
             applies.then(|| value.to_owned())
         };
         let given = flags
@@ -143,6 +150,15 @@ impl ConfigArgs {
             .filter_map(|(flag, value)| Some((flag, value.clone().or_else(|| default(flag))?)));
         Overrides(given.collect())
     }
+}
+
+/// The configuration file in the working directory. A broken link counts, so that reading it fails.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the only module that reads the configuration file"
+)]
+pub(crate) fn default_file() -> Option<&'static Path> {
+    Some(Path::new(DEFAULT_FILE)).filter(|file| file.symlink_metadata().is_ok())
 }
 
 fn variable_of(flag: &str) -> String {
@@ -182,6 +198,16 @@ fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat
             key: String::new(),
             message: format!("this variable of durable-streams-server is ignored: {replacement}"),
         }));
+    }
+    if let Some(name) = foreign_variable().filter(|_| checked.config.access.mode() == AccessMode::Local) {
+        checked.warnings.push(ConfigProblem {
+            location: Location::Variable(name),
+            key: String::new(),
+            message: format!(
+                "unlike durable-streams-server, a node without access rules serves only its own machine: to serve every \
+                 client, set {HOW_TO_OPEN}"
+            ),
+        });
     }
     Ok(checked)
 }
@@ -249,6 +275,15 @@ fn variables() -> Result<Vec<(String, String)>, Failure> {
     let foreign = foreign.filter(|name| URSULA_PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
     settings.extend(foreign.map(|name| (name, String::new())));
     Ok(settings)
+}
+
+/// A variable of `durable-streams-server`, all of which have the form `DS_SECTION__KEY`.
+#[expect(clippy::disallowed_methods, reason = "the only module that reads the environment")]
+fn foreign_variable() -> Option<String> {
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names
+        .filter(|name| name.starts_with("DS_") && name.contains("__"))
+        .min()
 }
 
 /// The names of the variables that are meant for Holdfast.

@@ -139,6 +139,7 @@ scenarios! {
     "damaged-recovery": "a recovery rebuilds a directory whose journal is truncated, and keeps the old one";
     "corrupt-recovery": "a forced recovery, in some seeds from two directories with different corrupt records";
     "redeployment": "a renamed bootstrap node starts behind the Service of the cluster, and a node loses its access rules";
+    "lost-rules": "protected data comes back on a node without access rules, by a restart, a join or a restore";
     "impeded-joins": "nodes join while all disks are below their reserve, and after another has failed while it joined";
     "impaired-leader": "a leader with a slow disk or without the object store hands over, unless all nodes share the fault";
     "stalled-duties": "the object store denies uploads, listings or deletions, and the duties that stall are reported within their period";

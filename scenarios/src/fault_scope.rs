@@ -144,6 +144,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::WipeFirstNodes
         | Fault::StartRenamedNode(_)
         | Fault::DropAccessRules
+        | Fault::ReturnWithoutRules(_)
         | Fault::RecoverStaleNode(_)
         | Fault::ImpedeJoin
         | Fault::CorruptObject

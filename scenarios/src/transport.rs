@@ -210,7 +210,7 @@ impl SimTransport {
     }
 
     fn check_format(&self, request: &Request<Bytes>, response: &Response<Bytes>) {
-        if let Some(rule) = format::broken_rule(request, response, self.cluster.shape().config.access.has_rules()) {
+        if let Some(rule) = format::broken_rule(request, response, &self.cluster.shape().config) {
             self.report_format(request, response.status(), rule);
         }
     }

@@ -23,9 +23,9 @@ use rustls::ClientConfig;
 
 use super::{
     ServerArgs, Variables, access_token::AccessToken, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes,
-    tls::Certificates, token_scope::TokenScope,
+    tls::Certificates,
 };
-use crate::http_client::{USER_AGENT, origin, redirect, root_cause, tls_error};
+use crate::http_client::{USER_AGENT, origin, parse_url, redirect, root_cause, tls_error};
 
 /// The server if neither `--url` nor `HOLDFAST_URL` names one.
 const DEFAULT_URL: &str = "http://127.0.0.1:4437";
@@ -53,6 +53,10 @@ const NOT_TRUSTED: &str = "not_trusted";
 
 type HttpClient = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
+/// An extension of a request: see [`Server::get_from_member`].
+#[derive(Clone, Copy)]
+struct ListedMember;
+
 /// A server and the connections to it.
 pub(super) struct Server {
     /// The base of all URLs: that of the first node.
@@ -62,7 +66,6 @@ pub(super) struct Server {
     /// `--json`.
     pub(super) json: bool,
     pub(super) access_token: Option<AccessToken>,
-    pub(super) token_scope: TokenScope,
     /// Whether `--from` names it.
     is_source: bool,
     certificates: Certificates,
@@ -89,7 +92,6 @@ impl Server {
             scheme,
             json: args.json,
             access_token,
-            token_scope: TokenScope::new(args, &variables, scheme),
             is_source: false,
             certificates: Certificates::read(args, variables.ca.as_deref())?,
             clients: Mutex::default(),
@@ -112,6 +114,17 @@ impl Server {
 
     pub(super) fn urls(&self) -> impl Iterator<Item = &str> {
         (0..self.nodes.count()).map(|node| self.nodes.url(node))
+    }
+
+    /// Whether a URL leads to one of the configured nodes. A stream can be named by the URL of any server.
+    fn is_configured(&self, url: &Uri) -> bool {
+        let mut nodes = self.urls().filter_map(parse_url);
+        nodes.any(|node| redirect::keeps_credentials(&node, url))
+    }
+
+    /// Reads from a member that a configured node has listed, as the commands for a whole cluster must.
+    pub(super) async fn get_from_member(&self, url: &Uri) -> Result<Response<Bytes>, Failure> {
+        self.call(Request::get(url).extension(ListedMember), "").await
     }
 
     /// Makes a failure name the options of this server.
@@ -194,7 +207,8 @@ impl Server {
             .body(Full::new(body.into()))
             .map_err(|_| Failure::misused("an argument contains characters that HTTP headers do not allow"))?;
         // A request with a wake token keeps it.
-        if let Some(access_token) = &self.access_token {
+        let is_trusted = self.is_configured(request.uri()) || request.extensions().get::<ListedMember>().is_some();
+        if let Some(access_token) = self.access_token.as_ref().filter(|_| is_trusted) {
             request
                 .headers_mut()
                 .entry(header::AUTHORIZATION)
@@ -242,8 +256,7 @@ impl Server {
             let Some(next) = redirect::target(request.uri(), request.method(), head.status, &head.headers) else {
                 return Err(self.explain(failure, head.status, &head.headers, &request));
             };
-            // The token is valid in the whole cluster, so it follows a node's referral to its leader.
-            if !redirect::keeps_credentials(request.uri(), &next) && failure.code() != "not_leader" {
+            if !redirect::keeps_credentials(request.uri(), &next) && !self.is_configured(&next) {
                 request.headers_mut().remove(header::AUTHORIZATION);
             }
             *request.uri_mut() = next;
@@ -272,7 +285,7 @@ impl Server {
             _ if is_unauthorized && self.access_token.is_none() => failure.with_message(hints::NO_TOKEN),
             _ if is_unauthorized && !request.headers().contains_key(header::AUTHORIZATION) => {
                 failure.with_message(format!(
-                    "the token is not sent after a redirect to another origin: if you trust {}, use that in --url",
+                    "the token is sent only to the nodes of --url or HOLDFAST_URL: if you trust {}, name it there",
                     origin(request.uri())
                 ))
             }

@@ -22,7 +22,6 @@
 //! | `client`, `nodes`, `retry`, `tls`, `access_token` | HTTP; failover; backoff; certificates; the bearer token |
 //! | `decode`, `table` | JSON arrays and server-sent events; columns |
 //! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
-//! | `token_scope` | the warning about an access token that leaves its cluster |
 //! | `hints` | messages about certificates. Other errors, and URLs, are in [`node_transfer::client`] |
 //!
 //! Exit codes: 0 success; 1 rejected, with the server's code and message; 2 usage error; 3 unknown outcome. Standard output gets the
@@ -66,7 +65,6 @@ mod tail;
 mod tests;
 mod tls;
 mod token;
-mod token_scope;
 mod transfer;
 mod wildcard;
 
@@ -137,14 +135,6 @@ struct ServerArgs {
 }
 
 impl ServerArgs {
-    fn server(&self, variables: Variables, io: &mut IoStreams) -> Result<Server, Failure> {
-        let server = Server::new(self, variables)?;
-        server
-            .urls()
-            .for_each(|url| server.token_scope.warn_if_outside(url, io));
-        Ok(server)
-    }
-
     /// Runs a command against the server, reports its failure, and returns the exit code.
     async fn run(
         &self,
@@ -152,7 +142,7 @@ impl ServerArgs {
         mut io: IoStreams,
         command: impl AsyncFnOnce(Server, &mut IoStreams) -> Result<(), Failure>,
     ) -> u8 {
-        let result = match self.server(variables, &mut io) {
+        let result = match Server::new(self, variables) {
             Ok(server) => command(server, &mut io).await,
             Err(failure) => Err(failure),
         };
@@ -447,7 +437,6 @@ impl StreamCommand {
 
     async fn execute(self, server: Server, source_token: Option<String>, io: &mut IoStreams) -> Result<(), Failure> {
         if let Some(stream) = self.stream() {
-            server.token_scope.warn_if_outside(stream, io);
             kind::require_stream(&server, stream, io).await?;
         }
         let target = |stream: &str| target::stream(&server.url, stream);

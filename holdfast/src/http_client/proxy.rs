@@ -1,9 +1,8 @@
 //! Forward proxies, from the conventional environment variables.
 
-use std::net::IpAddr;
-
 use http::Uri;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use node::config::is_loopback_host;
 
 /// The proxies for `http://` and `https://`, and the hosts that bypass them.
 #[derive(Debug)]
@@ -26,9 +25,7 @@ impl Proxies {
 
     /// The proxy for a URL. Loopback addresses have none: the proxy would connect to its own machine.
     pub(super) fn of(&self, url: &Uri) -> Option<Intercept> {
-        let host = url.host()?.trim_matches(['[', ']']);
-        let is_loopback =
-            host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        let is_loopback = is_loopback_host(url.host()?);
         self.0.intercept(url).filter(|_| !is_loopback)
     }
 }

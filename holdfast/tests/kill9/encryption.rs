@@ -9,6 +9,7 @@ use std::{
 use harness::{Server, start_all};
 use net::rt::TcpStream;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use tokio::io::AsyncWriteExt;
 use tokio_rustls::{
     TlsConnector,
     rustls::{
@@ -49,23 +50,49 @@ async fn assert_rejected_after_restart(server: &mut Server, reason: &str) {
 fn a_cluster_changes_over_to_a_shared_secret_under_load() {
     run(async {
         let folder = tempfile::tempdir().unwrap();
-        let mut servers = cluster(folder.path(), "");
+        let mut servers = cluster(folder.path(), "access.required = false");
         start_all(&mut servers).unwrap();
         let authorities = authorities(&servers);
         let mut load = Workload::start(&authorities, 4).await;
         let secret = "secret = \"$KILL9_CLUSTER_SECRET\"\n";
+        // The rules let the load continue without a token.
+        let rules = folder.path().join("access.toml");
+        let rights = "['read', 'append', 'create', 'delete', 'metrics']";
+        fs::write(&rules, format!("[anonymous]\non = 'all'\nrights = {rights}")).unwrap();
+        for server in &mut servers {
+            server.settings.set("access.rules", &rules);
+        }
+        // What a rolling restart checks before it stops the first node.
+        for (more, step) in [("", "cluster.secret: required"), (secret, "set cluster.plain")] {
+            configure(&mut servers[0], more);
+            holdfast(&["config", "check", &servers[0].write_config().unwrap()])
+                .await
+                .assert(2, &[step]);
+        }
         for more in [&format!("{secret}plain = \"accept\"\n"), secret] {
             for server in &mut servers {
                 configure(server, more);
+                holdfast(&["config", "check", &server.write_config().unwrap()])
+                    .await
+                    .assert(0, &[]);
                 assert_eq!(server.stop().unwrap().code(), Some(0));
                 server.start_ready().unwrap();
                 load.progress(50, "two nodes, or three").await;
             }
+            // Already after the first round.
+            eventually("a plain peer is rejected", async || {
+                let mut peer = TcpStream::connect(&servers[0].authority).await.unwrap();
+                peer.write_all(node::peer::MAGIC).await.unwrap();
+                let log = servers[0].log_since_start();
+                ensure(log.contains("a peer connected without cluster.secret"), log)
+            })
+            .await;
         }
         load.stop().await;
         println!("the cluster has changed over: {}", load.verify().await);
 
         // A node without the secret, or with another one, is not let in, and says why.
+        servers[2].settings.unset("access.rules");
         for (more, because) in [
             ("", "closed the connection"),
             ("secret = \"$KILL9_OTHER_SECRET\"\n", "cluster.secret"),

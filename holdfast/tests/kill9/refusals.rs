@@ -94,9 +94,8 @@ fn a_directory_with_another_number_of_groups_is_refused() {
 fn a_directory_that_requires_access_control_is_refused_without_it() {
     let folder = tempfile::tempdir().unwrap();
     let with = |settings: &str| node(folder.path(), "node", settings);
-    let rules = "access.jwt_secret = '$KILL9_CLUSTER_SECRET'";
+    let rules = "access.jwt_secret = '$KILL9_CLUSTER_SECRET'\naccess.jwt_issuer = 'i'\naccess.jwt_audience = 'a'";
     refuses(with("access.required = true"), &["access control is not configured"]);
-    with(&format!("{rules}\naccess.required = true")).start_ready().unwrap();
     with(rules).start_ready().unwrap();
     refuses(with(""), &["requires access control", "`access.required = false`"]);
     run(async {
@@ -105,6 +104,8 @@ fn a_directory_that_requires_access_control_is_refused_without_it() {
     });
     with("access.required = false").start_ready().unwrap();
     with("").start_ready().unwrap();
+    with(rules).start_ready().unwrap();
+    refuses(with(""), &["requires access control"]);
 }
 
 #[test]

@@ -40,7 +40,17 @@ impl User {
     async fn with_jwt(&self, file: &Path, letter: &str) -> Self {
         fs::write(file, letter.repeat(32)).unwrap();
         let (scope, file) = ("read append", file.to_str().unwrap());
-        let signed = holdfast(&["token", "sign", "--scope", scope, "--secret-file", file]).await;
+        let signed = holdfast(&[
+            "token",
+            "sign",
+            "--issuer=i",
+            "--audience=a",
+            "--scope",
+            scope,
+            "--secret-file",
+            file,
+        ])
+        .await;
         Self {
             token: signed.assert(0, &[]).stdout.clone(),
             ..self.clone()
@@ -192,7 +202,11 @@ fn all_credentials_are_replaced_under_load() {
         );
         let [old_jwt, new_jwt] = files.map(|file| format!("file:{}", file.display()));
         for server in &mut servers {
-            server.settings.set("access.jwt_secret", &old_jwt);
+            server
+                .settings
+                .set("access.jwt_secret", &old_jwt)
+                .set("access.jwt_issuer", "i")
+                .set("access.jwt_audience", "a");
             server.start().unwrap();
         }
         admin.until_healthy().await;

@@ -21,7 +21,7 @@ pub const HEAD_BYTES_MAX: usize = 3 << 19;
 pub const IF_UNMODIFIED: &str = "stream-if-unmodified";
 
 /// Revoked static tokens. A key is what `holdfast token revoke` takes: the SHA-256, or else the name. A value is the
-/// name, or empty if the rule file lacks the token.
+/// name, or empty if the rule file lacks the token, or the client the permission `metrics`.
 pub type RevokedTokens = BTreeMap<String, String>;
 
 /// The response to `GET /v1/copy`.
@@ -33,7 +33,10 @@ pub struct Capabilities {
     pub is_upgraded: bool,
     /// Whether the access token may import into the streams that it may append to.
     pub is_permitted: bool,
-    /// `None` up to version 0.5.0, and if there are any and the access token lacks the permission `metrics`.
+    /// Whether the node has access rules, and the request an access token. `None` up to version 0.6.0.
+    #[serde(default)]
+    pub is_protected: Option<bool>,
+    /// `None` up to version 0.5.0; in 0.6.0, if there are any and the access token lacks the permission `metrics`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revoked_tokens: Option<RevokedTokens>,
 }

@@ -3,6 +3,7 @@
 use std::{io, sync::Arc};
 
 use node_controlplane::recovery::RecoveryError;
+use node_membership::cluster::protection::ProtectionError;
 use node_membership::cluster::{BootstrapError, Excluded, IdentityError, quarantine::Denied};
 use node_policy::config::ConfigProblem;
 use node_raftstore::replication;
@@ -19,15 +20,9 @@ pub enum StartError {
     /// A forced recovery has not written all groups.
     #[error("{}", RecoveryError::Interrupted)]
     RecoveryInterrupted,
-    /// The data directory records `access.required`, and there is no access control.
-    #[error(
-        "this data directory requires access control, but none is configured; set `access.rules`, `access.jwt_keys` or \
-         `access.jwt_secret` again. To let every client read and write all streams, set `access.required = false`"
-    )]
-    AccessRequired,
-    /// The record of `access.required` cannot be used.
-    #[error("failed to read or write the file `access.required` in the data directory: {0}")]
-    AccessMarker(io::Error),
+    /// The data is protected, and there is no access control.
+    #[error(transparent)]
+    Protection(#[from] ProtectionError),
     /// The data cannot be used.
     #[error(transparent)]
     Data(#[from] replication::StartError),

@@ -5,7 +5,6 @@
 //! | `environment` | the disk, index, object store, clock and random numbers that a node is handed |
 //! | `node` | a running node, as the program and the simulator use it |
 //! | `preflight` | checks before anything is written; the quarantine of corrupt data |
-//! | `required_access` | keeps a protected data directory from being served without access control |
 //! | `corrupt_index` | the rebuild of a node whose index is corrupt |
 //! | `start`, `tasks` | the start; the background tasks |
 //! | `shutdown`, `lifecycle`, `notices` | the graceful shutdown; its state; how a node notifies the others |
@@ -23,7 +22,6 @@ mod node;
 mod notices;
 mod peer_requests;
 mod preflight;
-mod required_access;
 mod shutdown;
 mod start;
 mod tasks;
@@ -33,4 +31,3 @@ pub use environment::Environment;
 pub use error::{Ending, FatalError, RestartReason, StartError};
 pub use node::Node;
 pub use preflight::{Preflight, preflight, request_quarantine};
-pub use required_access::check_required_access;

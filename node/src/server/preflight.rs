@@ -10,7 +10,7 @@ use node_policy::config::{BODY_MAX, Config};
 use node_policy::decision_row::DecisionRow;
 use storage::disk::Disk;
 
-use super::{error::StartError, required_access::check_required_access};
+use super::error::StartError;
 
 /// Reads the identity of a data directory, and checks it against the configuration and the nodes that are running. Writes nothing.
 async fn open_membership(
@@ -21,7 +21,6 @@ async fn open_membership(
 ) -> Result<(ClusterMembership, Peers), IdentityError> {
     let membership = ClusterMembership::open(disk, MembershipSettings::of(config)).await?;
     membership.declare(config);
-    membership.record_access_rules(&config.access).await;
     // Not this node's `http.max_body`: it must accept the entries of a leader with a higher limit.
     let body_max = usize::try_from(BODY_MAX).unwrap_or(usize::MAX);
     let options = PeerOptions {
@@ -61,9 +60,9 @@ pub async fn preflight(
     rng: &RngSource,
 ) -> Result<Preflight, StartError> {
     config.validate().map_err(StartError::Config)?;
-    let (membership, peers) = open_membership(config, disk.clone(), encryption, rng).await?;
+    let (membership, peers) = open_membership(config, disk, encryption, rng).await?;
     check_recovery(&membership)?;
-    check_required_access(&config.access, disk).await?;
+    membership.check_access().await?;
     Listener::check_addresses(config).await.map_err(StartError::listen)?;
     Ok(Preflight {
         config: config.clone(),

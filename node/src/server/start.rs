@@ -8,9 +8,10 @@ use node_api::listener::Listener;
 use node_coldstorage::backup::restore::backup_states;
 use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts, warnings};
 use node_controlplane::operations::Operations;
-use node_dataplane::service::{Resources, Service, waiters::Waiters};
+use node_dataplane::service::{Resources, Service, revocations, waiters::Waiters};
 use node_membership::cluster::{
     ClusterMembership,
+    protection::ProtectionError,
     quarantine::{self, Denied},
 };
 use node_membership::identity::BootstrapRecord;
@@ -27,7 +28,6 @@ use super::{
     node::Node,
     peer_requests::{PeerRequests, StagedHandler},
     preflight::{Preflight, preflight},
-    required_access::record_required_access,
     tasks,
 };
 
@@ -125,7 +125,8 @@ async fn start_behind(
     );
     // The last steps that can fail, so that a failed start leaves the identity as it was.
     let persisting = async {
-        record_required_access(&service.config.access, world.disk.clone()).await?;
+        check_replicated_protection(&service).await?;
+        service.membership.record_access().await?;
         Ok::<(), StartError>(service.membership.persist().await?)
     };
     if let Err(error) = persisting.await {
@@ -160,6 +161,17 @@ async fn start_behind(
         process,
         operations,
     })
+}
+
+/// Covers a directory that has lost the small files which record its protection.
+async fn check_replicated_protection(service: &Service) -> Result<(), ProtectionError> {
+    let view = service.groups.view(revocations::group(service.groups.count()));
+    // A corrupt row must not keep the node from its repair.
+    let was_protected = revocations::was_protected(&view).unwrap_or(false);
+    if was_protected && !service.membership.may_serve_protected_state().await {
+        return Err(ProtectionError::RulesMissing);
+    }
+    Ok(())
 }
 
 /// The settings and the resources of the groups.
@@ -213,6 +225,7 @@ fn open_store(config: &Config, membership: &ClusterMembership, world: &Environme
             at_ms: world.clock.now_ms(),
         };
         store = store.owned_by(restore.map_or(0, |restore| restore.count), owner);
+        store = store.protecting(config.access.has_rules());
     } else {
         store = store.local();
     }

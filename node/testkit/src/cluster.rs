@@ -99,6 +99,12 @@ impl TestCluster {
         self.installed.insert(number, (config, (self.environment)()));
     }
 
+    /// Changes what a node has from its next start on.
+    pub fn reinstall(&mut self, number: u64, change: impl FnOnce(&mut Config, &mut Environment)) {
+        let (config, environment) = self.installed.get_mut(&number).expect("an installed node");
+        change(config, environment);
+    }
+
     /// Starts a stopped node, without waiting until it is ready.
     pub async fn launch(&mut self, number: u64) {
         let (config, environment) = self.installed[&number].clone();

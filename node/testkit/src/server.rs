@@ -105,10 +105,12 @@ pub fn environment() -> Environment {
 
 impl Server {
     pub async fn start(config: Config, environment: Environment) -> Self {
-        Self {
-            node: Node::start(config, environment).await.expect("the node starts"),
-            client: Client::default(),
-        }
+        Self::of(Node::start(config, environment).await.expect("the node starts"))
+    }
+
+    pub fn of(node: Node) -> Self {
+        let client = Client::default();
+        Self { node, client }
     }
 
     /// Calls `path` below `/v1/stream/`.

@@ -22,6 +22,8 @@ pub fn member(name: &str, number: u64, address: &str, routes: &[String]) -> Conf
         name: name.to_owned(),
         bootstrap_node_id: NodeId(1),
         routes: routes.iter().filter(|route| *route != address).cloned().collect(),
+        // A cluster with access rules needs the setting. Only a test that supplies an encryption uses one.
+        secret: Some("$CLUSTER_SECRET".to_owned()),
         ..Cluster::default()
     });
     config.raft.heartbeat = Duration::from_millis(100);

@@ -4,16 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use net::rt;
-use node::ids::NodeId;
 use node::{
     access::{Access, JwtOptions, NewToken, Right, Rules},
-    config::{Cluster, Config},
+    config::Config,
     server::Environment,
 };
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
-use crate::server::{Server, TEXT, code, environment, header, serve, with_environment, with_server, within};
+use crate::server::{Server, TEXT, code, environment, header, with_environment, with_server};
 
 pub(crate) use node_testkit::cluster::OPERATOR;
 
@@ -355,70 +354,5 @@ fn a_single_node_with_rules_answers_no_other_node() {
     with_server(async |server: &Server| assert_eq!(told(server).await, "belongs to cluster"));
     with_rules("", async |server: &Server| {
         assert_eq!(told(server).await, "closed the connection")
-    });
-}
-
-#[test]
-fn a_node_that_others_can_reach_without_rules_or_secrets_has_warnings() {
-    let table = [
-        ("127.0.0.1:0", true, ""),
-        ("0.0.0.0:0", true, "no access rules are configured"),
-        ("0.0.0.0:0", false, "peer connections are not authenticated"),
-    ];
-    for (listen, is_open, expected) in table {
-        let access = if is_open {
-            Access::default()
-        } else {
-            Access::closed(None)
-        };
-        let rules = "[anonymous]\non = \"all\"\nrights = [\"metrics\"]\n";
-        access.set_rules(Rules::parse(rules).expect("valid rules"));
-        let environment = Environment {
-            access: Arc::new(access),
-            ..environment()
-        };
-        let mut config = Config::default();
-        config.server.listen = listen.to_owned();
-        config.access.rules = (!is_open).then(|| "access.toml".to_owned());
-        config.cluster = Some(Cluster {
-            name: "one".to_owned(),
-            bootstrap_node_id: NodeId(1),
-            ..Cluster::default()
-        });
-        within(async {
-            let server = Server::start(config, environment).await;
-            let port = server.node.address().port();
-            let request = http::Request::get(format!("http://127.0.0.1:{port}/cluster/status"));
-            let answer = server
-                .send(request.body(http_body_util::Full::default()).expect("a request"))
-                .await;
-            let status: serde_json::Value = serde_json::from_slice(answer.body()).expect("JSON");
-            let warnings = status["warnings"].as_array().cloned().unwrap_or_default();
-            assert_eq!(warnings.len(), usize::from(!expected.is_empty()), "{warnings:?}");
-            assert!(
-                warnings
-                    .iter()
-                    .all(|warning| warning.as_str().is_some_and(|text| text.contains(expected)))
-            );
-            server.node.shutdown(Duration::ZERO).await;
-        });
-    }
-}
-
-#[test]
-fn the_status_of_a_node_warns_that_it_has_lost_its_access_rules() {
-    within(async {
-        let protected = ruled("");
-        let open = Environment {
-            access: Arc::default(),
-            ..protected.clone()
-        };
-        let with_rules = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
-        serve(protected, with_rules, async |_: &Server| {}).await;
-        let status = async |server: &Server| server.call_at("GET", "/cluster/status", &[], b"").await;
-        let status = serve(open, |_| {}, status).await;
-        let status: serde_json::Value = serde_json::from_slice(status.body()).expect("JSON");
-        let warning = status["warnings"][0].as_str().unwrap_or_default();
-        assert!(warning.contains("has run with access rules"), "{status}");
     });
 }

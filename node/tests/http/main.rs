@@ -27,6 +27,7 @@
 //! | `backup` | the audit of the object store, empty nodes on a used store, and restored copies |
 //! | `duties` | background work that stalls, and the handover that follows; why a member is unreachable |
 //! | `access`, `quotas` | rights and limits |
+//! | `exposure` | whom a local and an open node serve; a cluster that gets its rules |
 //! | `authorization` | private responses, missing permissions, and the end of a live read's authorization |
 //! | `slow_uploads` | authorization at the end of a request body |
 //! | `permissions`, `own_permissions` | exact names and templates; the permissions of a request's token |
@@ -65,6 +66,7 @@ mod encryption;
 mod envelope;
 mod erasure;
 mod expiry;
+mod exposure;
 mod follow;
 mod forks;
 mod framing;

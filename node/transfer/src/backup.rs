@@ -18,8 +18,8 @@ use std::{
     sync::Arc,
 };
 
-use node::access::Rules;
-use node::backup::restore::{History, PastStream, Progress, Scratch};
+use node::access::{Revoked, Rules};
+use node::backup::restore::{self, History, PastStream, Progress, Scratch};
 use node::{config::Config, identity::UniqueId, stream::Retention, timestamp};
 use storage::cold::ColdStore;
 
@@ -71,6 +71,10 @@ pub struct Undo {
     end_ms: u64,
     /// Whether the destination is the cluster of the backup, and so has its revocations.
     is_for_owner: bool,
+    /// Whether that cluster has had access rules.
+    is_protected: bool,
+    /// The tokens that it has revoked; `None` if they cannot be read, which must not keep streams from being saved.
+    revoked: Option<Revoked>,
     /// The access rules of that cluster, if they are known. The backup has only the digests of revoked tokens.
     pub rules: Rules,
 }
@@ -107,9 +111,15 @@ impl Undo {
             revives_expired: true,
             end_ms: 0,
             is_for_owner: false,
+            is_protected: false,
+            revoked: None,
             rules: Rules::default(),
         };
-        if let Err(failure) = Box::pin(undo.choose(&request, progress)).await {
+        let choosing = async {
+            undo.choose(&request, progress).await?;
+            undo.find_protection(&request).await
+        };
+        if let Err(failure) = Box::pin(choosing).await {
             undo.shutdown().await;
             return Err(failure);
         }
@@ -122,6 +132,28 @@ impl Undo {
         }
         request.transfer.report.set_total(undo.streams.len() as u64);
         Ok(undo)
+    }
+
+    /// Finds how the cluster of the backup protects its data now, whatever the time of the chosen streams.
+    async fn find_protection(&mut self, request: &UndoRequest<'_>) -> Result<(), Failure> {
+        if self.is_for_owner {
+            return Ok(());
+        }
+        let (config, cold, cluster) = (request.config, &request.cold, request.cluster);
+        // A backup of 0.6.0 has no record, unless a token was revoked.
+        self.is_protected = config.access.has_rules()
+            || self.history.was_protected()
+            || (restore::is_protected(config, cold.clone(), cluster).await).map_err(unreadable)?;
+        self.revoked = match request.moment {
+            Moment::At(_) if self.is_protected => {
+                let scratch = (request.scratch)().map_err(Failure::local)?;
+                restore::latest_revocations(config, scratch, cold.clone(), cluster)
+                    .await
+                    .ok()
+            }
+            _ => self.history.revoked().await.ok(),
+        };
+        Ok(())
     }
 
     /// Whether it brings back data that was erased.

@@ -14,7 +14,7 @@
 //! | `decision`, `relation` | what happens to an existing stream; how its data compares |
 //! | `subscriptions` | subscriptions and their positions |
 //! | `backup`, `erasure` | a backup as the source; the warning about erased data |
-//! | `revocations` | the warning about tokens that only the source has revoked |
+//! | `protection` | passes on that a source has access rules, and the tokens that it has revoked |
 //! | `archive` | the archive as source and destination |
 //! | `state` | what restores and transfers do to each kind of state |
 //! | `messages` | JSON arrays, and the stored form of their messages |
@@ -33,9 +33,9 @@ mod messages;
 mod model;
 mod pass;
 mod pieces;
+mod protection;
 mod relation;
 mod report;
-mod revocations;
 pub mod selection;
 mod server_bucket;
 mod server_destination;
@@ -52,6 +52,7 @@ mod turn;
 pub use client::failure::Failure;
 pub use client::remote::{Remote, Transport};
 pub use model::{BucketInfo, Item, Limits, SnapshotInfo, Source, SourceStream, StreamInfo};
+pub use protection::Protection;
 pub use report::{Console, Copied, Notice, Plan, Report, Totals};
 pub use selection::Selection;
 pub use server_source::ServerSource;

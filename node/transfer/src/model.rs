@@ -3,12 +3,12 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, request::Builder};
-use node::copy_api::{AppendInfo, CopySource, ProducerPage, RevokedTokens, StreamState, Version, WriterState};
+use node::copy_api::{AppendInfo, CopySource, ProducerPage, StreamState, Version, WriterState};
 use node::stream::StreamName;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Failure, SubscriptionItem,
+    Failure, Protection, SubscriptionItem,
     client::response::{header, is_true},
     lineage,
 };
@@ -27,10 +27,8 @@ pub trait Source {
         Ok(Vec::new())
     }
 
-    /// The tokens that its cluster has revoked; `None` if they are unknown.
-    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
-        Ok(None)
-    }
+    /// How its data is protected.
+    async fn protection(&self) -> Result<Protection, Failure>;
 
     /// Whether it is a backup, whose streams may since have been replaced by others with their names.
     fn is_backup(&self) -> bool {

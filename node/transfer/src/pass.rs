@@ -8,7 +8,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use node::{copy_api::Version, stream::StreamName};
 
 use crate::{
-    Copied, Failure, Notice, Plan, Remote, Selection, ServerSource, SourceStream, SubscriptionItem, Transfer,
+    Copied, Destination, Failure, Notice, Plan, Remote, Selection, ServerSource, Source, SourceStream,
+    SubscriptionItem, Transfer,
     client::target,
     conflict,
     decision::{Action, Extension, Mode},
@@ -218,6 +219,7 @@ impl<'a> Pass<'a> {
             mut survey,
         } = self;
         debug_assert_eq!(survey.doubtful.added, 0, "a mirror runs only after its plan");
+        destination.protect(source.protection().await?).await?;
         for item in subscriptions {
             transfer.subscription(item, &destination).await?;
         }
@@ -226,7 +228,7 @@ impl<'a> Pass<'a> {
         }
         let surplus = std::mem::take(&mut survey.surplus);
         source.survey = Some(survey);
-        transfer.run(source, &destination).await?;
+        transfer.items(source, &destination).await?;
         let surplus = stream::iter(surplus).map(Ok);
         surplus
             .try_for_each_concurrent(transfer.jobs, |(name, listed)| prune(transfer, from, to, name, listed))

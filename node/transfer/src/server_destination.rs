@@ -5,20 +5,16 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
-use node::{
-    config::roots::BUCKET_QUERY,
-    copy_api::{CopyStatus, RevokedTokens},
-    stream::StreamName,
-};
+use node::{config::roots::BUCKET_QUERY, copy_api::CopyStatus, stream::StreamName};
 
 use crate::{
-    BucketInfo, CHANGED, Copied, Destination, Failure, Limits, Notice, Remote, SnapshotInfo, SourceStream, StreamInfo,
-    Transfer,
+    BucketInfo, CHANGED, Copied, Destination, Failure, Limits, Notice, Protection, Remote, SnapshotInfo, SourceStream,
+    StreamInfo, Transfer,
     appender::Appender,
     client::{remote::found, target},
     conflict,
     decision::{Action, Comparison, Extension, Mode},
-    lineage, revocations,
+    lineage,
     server_bucket::{ImportedBuckets, bucket_retention},
     server_stream::ServerStream,
     subscriptions::{SubscriptionItem, SubscriptionWriter},
@@ -427,8 +423,8 @@ impl Destination for ServerDestination<'_> {
         false
     }
 
-    async fn revoked_tokens(&self, tokens: Option<RevokedTokens>) -> Result<(), Failure> {
-        revocations::announce(tokens, self.remote, &self.transfer.report).await
+    async fn protect(&self, protection: Protection) -> Result<(), Failure> {
+        protection.apply(self.remote, self.transfer).await
     }
 
     async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure> {

@@ -1,12 +1,11 @@
 //! A server as the source of a transfer.
 
 use async_trait::async_trait;
-use node::{copy_api::RevokedTokens, stream::StreamName};
+use node::stream::StreamName;
 
 use crate::{
-    Failure, Item, Remote, Selection, Source, Transfer,
+    Failure, Item, Protection, Remote, Selection, Source, Transfer,
     client::{remote::own_permissions, target},
-    revocations::{self, REVOCATIONS},
     server_destination::{HISTORY, SOURCE_LACKS_HISTORY},
     server_stream::ServerStream,
     subscriptions::{Scope, SubscriptionReader},
@@ -97,20 +96,14 @@ impl<'a> Source for ServerSource<'a> {
         Ok(Some(Item::Stream(name, stream)))
     }
 
-    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
+    async fn protection(&self) -> Result<Protection, Failure> {
         if self.is_destination {
-            return Ok(Some(RevokedTokens::new()));
+            return Ok(Protection::unchanged());
         }
         // Named streams may be on any server of the protocol, which is sent no further request.
         if matches!(self.transfer.selection, Selection::Names(_)) && self.remote.capabilities().await?.is_none() {
-            return Ok(None);
+            return Ok(Protection::default());
         }
-        let tokens = revocations::of_server(self.remote).await?;
-        if tokens.is_none() {
-            let why = "listing them takes the permission `metrics` at the source. Another cluster with the same access \
-                       rules accepts the revoked tokens";
-            self.transfer.report.omit(REVOCATIONS, why);
-        }
-        Ok(tokens)
+        Protection::of_server(self.remote).await
     }
 }

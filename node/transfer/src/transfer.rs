@@ -5,10 +5,10 @@ use std::{rc::Rc, sync::Arc};
 use async_trait::async_trait;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use net::clock::Clock;
-use node::{copy_api::RevokedTokens, stream::StreamName};
+use node::stream::StreamName;
 
 use crate::{
-    BucketInfo, Console, Copied, Failure, Item, Report, Selection, Source, SourceStream, SubscriptionItem,
+    BucketInfo, Console, Copied, Failure, Item, Protection, Report, Selection, Source, SourceStream, SubscriptionItem,
     selection::no_such_stream, text::printable,
 };
 
@@ -30,10 +30,8 @@ const ATTEMPTS_MAX: u32 = 8;
 pub trait Destination {
     /// Whether the failure of one stream makes the others useless.
     fn is_atomic(&self) -> bool;
-    /// Precedes the streams, with the result of [`Source::revoked_tokens`].
-    async fn revoked_tokens(&self, _tokens: Option<RevokedTokens>) -> Result<(), Failure> {
-        Ok(())
-    }
+    /// Precedes all items, with the result of [`Source::protection`].
+    async fn protect(&self, protection: Protection) -> Result<(), Failure>;
     /// Creates or updates a bucket.
     async fn bucket(&self, bucket: BucketInfo) -> Result<(), Failure>;
     /// Opens `source`, and stores it as `name`. It is called again if the source changes meanwhile.
@@ -60,6 +58,8 @@ pub struct Transfer {
     pub dry_run: bool,
     /// `--allow-reverse`.
     pub allow_reverse: bool,
+    /// `--allow-unprotected`.
+    pub allow_unprotected: bool,
     /// For [`Self::import`]: a retention by age that would delete data as it arrives counts from the import instead.
     pub restarts_retention: bool,
     /// How many streams are copied at once.
@@ -80,6 +80,7 @@ impl Transfer {
             verify: false,
             dry_run: false,
             allow_reverse: false,
+            allow_unprotected: false,
             restarts_retention: false,
             jobs: DEFAULT_JOBS.into(),
             clock,
@@ -88,8 +89,13 @@ impl Transfer {
     }
 
     /// Passes the selected items of any source to any destination.
-    pub async fn run(&self, mut source: impl Source, destination: &dyn Destination) -> Result<(), Failure> {
-        destination.revoked_tokens(source.revoked_tokens().await?).await?;
+    pub async fn run(&self, source: impl Source, destination: &dyn Destination) -> Result<(), Failure> {
+        destination.protect(source.protection().await?).await?;
+        self.items(source, destination).await
+    }
+
+    /// The rest of [`Self::run`], once the destination protects the data.
+    pub(crate) async fn items(&self, mut source: impl Source, destination: &dyn Destination) -> Result<(), Failure> {
         let mut buckets = Vec::new();
         while let Some(item) = self.streams(&mut source, destination, &mut buckets).await? {
             self.subscription(item, destination).await?;

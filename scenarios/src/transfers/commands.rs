@@ -57,7 +57,7 @@ impl Round {
         self.kind != Kind::Undelete && matches!(self.scope, Scope::Names | Scope::Cluster)
     }
 
-    /// Before a move, revokes a token that its commands must then name.
+    /// Before a move, revokes a token that its commands must then revoke too, or name.
     pub(super) async fn revoke(&self) {
         if self.is_move() && self.from == Server::Current {
             let (digest, token) = (Digest::of("leaked").to_string(), format!("Bearer {COPIER}"));
@@ -156,19 +156,17 @@ impl Round {
         // No round reverses a transfer, and only one kind has data that is old enough for its retention.
         transfer.allow_reverse = client.one_in(4);
         transfer.restarts_retention = self.kind == Kind::Outdated || client.one_in(4);
+        // The others cannot tell how both sides are protected, or may not revoke tokens.
+        let is_faithful = self.token == COPIER && [self.from, self.to] == [Server::Current; 2];
+        transfer.allow_unprotected = !is_faithful || matches!(command, Command::Undo(_));
         client.notices.take();
         let limit = Duration::from_millis(limit_ms);
         let remotes = self.connections().map(Connection::remote);
         let result = rt::timeout(limit, Box::pin(self.execute(command, &transfer, remotes))).await;
         self.omitted.borrow_mut().extend(transfer.report.totals().omitted);
-        // The token of a reader may not list the revocations, which the commands must say instead.
         let is_announced = |digest: &String| {
-            let clue = if self.has_worker() {
-                digest
-            } else {
-                "revocations are omitted"
-            };
-            client.notices.borrow().iter().any(|notice| notice.contains(clue))
+            let announces = |notice: &String| notice.contains(digest) || notice.contains("access rules are omitted");
+            client.notices.borrow().iter().any(announces)
         };
         let is_stored = matches!(result, Ok(Ok(()))) && !matches!(command, Command::Export(_));
         if is_stored && !self.revoked.borrow().iter().all(is_announced) {

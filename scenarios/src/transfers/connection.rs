@@ -57,9 +57,8 @@ impl node_transfer::Transport for Connection {
             Server::Earlier => path.starts_with("/v1/copy") || path.ends_with("/positions"),
             Server::Foreign => !path.starts_with("/v1/stream/") || path.contains("/__ds/"),
         };
-        // The status would show the revocations of the real cluster.
         let is_other = self.alias.as_ref().is_some_and(|[shown, real]| shown != real);
-        if lacks_route || is_other && path == "/cluster/status" {
+        if lacks_route {
             return Err(Failure::response(404, &HeaderMap::new(), b"no such page"));
         }
         if self.server == Server::Foreign && request.method() == Method::GET {

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use http::header::{self, HeaderMap, HeaderName};
 use http::{Method, Request, Response, StatusCode};
+use node::config::{CacheScope, Config};
 use serde_json::Value;
 
 pub(super) const RESPONSE_FORMAT: &str = "response-format";
@@ -60,11 +61,11 @@ fn header_text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> &'a str {
     crate::actor::header(headers, name.as_str()).unwrap_or_default()
 }
 
-/// The first rule that a response breaks. `has_rules`: whether the node has access rules.
+/// The first rule that a response of a node with this configuration breaks.
 pub(super) fn broken_rule(
     request: &Request<Bytes>,
     response: &Response<Bytes>,
-    has_rules: bool,
+    config: &Config,
 ) -> Option<&'static str> {
     let text = |name| header_text(response.headers(), &name);
     let sent = |name: HeaderName| request.headers().contains_key(name);
@@ -79,7 +80,8 @@ pub(super) fn broken_rule(
     let is_compressible =
         request.method() == Method::GET && status == StatusCode::OK && is_json && sent(header::ACCEPT_ENCODING);
     let is_public_document = PUBLIC_DOCUMENTS.iter().any(|name| request.uri().path().ends_with(name));
-    let has_token = has_rules && has_access_token(request) && !is_public_document;
+    let has_token = config.access.has_rules() && has_access_token(request) && !is_public_document;
+    let is_shared = config.http.cache == CacheScope::Public && !has_token;
     let query = request.uri().query().unwrap_or_default();
     let has = |name: &str| response.headers().contains_key(name);
     let asks = |parameter: &str| query.split('&').any(|pair| pair.starts_with(parameter));
@@ -99,8 +101,10 @@ pub(super) fn broken_rule(
             "a new stream has its URL in `Location`"
         } else if is_read && !path.starts_with("/v1/copy/") && !text(header::VARY).contains("stream-incarnation") {
             "a read varies by `Stream-Incarnation`"
-        } else if is_immutable && !caching.contains("max-age=60") {
+        } else if is_immutable && is_shared && !caching.contains("max-age=60") {
             "a read that ends before the tail may be cached"
+        } else if is_read && !is_shared && (caching.contains("public") || caching.contains("max-age")) {
+            "a private read is not reused without asking"
         } else if is_read && asks("live=sse") && text(header::CONTENT_TYPE) != "text/event-stream" {
             "events have their content type"
         } else if is_subscription && has_null_field(response.body()) {
@@ -137,6 +141,12 @@ pub(super) fn broken_rule(
 mod tests {
     use super::*;
 
+    fn protected() -> Config {
+        let mut config = Config::default();
+        config.access.rules = Some(String::new());
+        config
+    }
+
     #[test]
     fn a_failed_readiness_probe_is_not_an_error() {
         let unready = Response::builder()
@@ -146,7 +156,11 @@ mod tests {
         let unready = unready.body(Bytes::new()).unwrap();
         for (uri, is_valid) in [("/readyz", true), ("/readyz/serving", true), ("/b/s", false)] {
             let request = Request::get(uri).body(Bytes::new()).unwrap();
-            assert_eq!(broken_rule(&request, &unready, false).is_none(), is_valid, "{uri}");
+            assert_eq!(
+                broken_rule(&request, &unready, &Config::default()).is_none(),
+                is_valid,
+                "{uri}"
+            );
         }
     }
 
@@ -165,7 +179,7 @@ mod tests {
             ("/b/s", header::AUTHORIZATION, "Basic Og==", None),
         ] {
             let request = Request::get(uri).header(name, value).body(Bytes::new()).unwrap();
-            assert_eq!(broken_rule(&request, &public, true), expected, "{uri} {value}");
+            assert_eq!(broken_rule(&request, &public, &protected()), expected, "{uri} {value}");
         }
     }
 }

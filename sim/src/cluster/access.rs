@@ -91,6 +91,29 @@ fn close_key(right: Right) -> String {
     format!("close_requires = {:?}\n", right.name())
 }
 
+/// Adds what a node on a network needs besides its rules, or instead of them.
+pub(super) fn complete(config: &mut Config) {
+    match &mut config.cluster {
+        _ if !config.access.has_rules() => config.access.required = Some(false),
+        // Only the setting is checked: connections are not encrypted in a simulation.
+        Some(cluster) => cluster.secret = Some("$CLUSTER_SECRET".into()),
+        None => {}
+    }
+}
+
+/// Removes the rules, as a deployment does that has lost its access settings, or opens the node.
+pub(crate) fn remove_rules(config: &mut Config, required: Option<bool>) {
+    config.access = config::Access {
+        required,
+        ..config::Access::default()
+    };
+    if required.is_none() {
+        // It would not start on another address, whatever its data.
+        let (_, port) = config.server.listen.rsplit_once(':').expect("an address has a port");
+        config.server.listen = format!("127.0.0.1:{port}");
+    }
+}
+
 /// The rules of a node with this configuration.
 pub(super) fn access(config: &config::Access) -> Arc<Access> {
     let Some(rules) = &config.rules else {

@@ -142,6 +142,7 @@ impl Cluster {
             groups: Some(self.0.shape.groups),
             ..ClusterSection::default()
         });
+        super::access::complete(&mut config);
         self.0.shape.place(id, &mut config);
         // The restorable period must not depend on which node leads.
         config.cold.backup_retention.take_if(|_| id.is_multiple_of(2));

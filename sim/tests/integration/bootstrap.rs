@@ -16,10 +16,9 @@ use net::{
 };
 use node::ids::{GroupId, MemberId, NodeId};
 use node::{
-    cluster::{BootstrapError, ClusterMembership, GroupBootstrap, GroupError, MembershipSettings, SharedSettings},
+    cluster::{BootstrapError, ClusterMembership, GroupBootstrap, GroupError, MembershipSettings},
     identity::UniqueId,
     peer::{Handler, NotExecuted, PeerOptions, PeerState, Peers, Reply},
-    stream::LOG_FORMAT,
 };
 use rand::RngExt;
 use sim::{
@@ -143,16 +142,11 @@ fn machines(engine: &Engine) -> Vec<Machine> {
         control: engine.control(),
         host: *host,
         settings: MembershipSettings {
-            node_id: NodeId(at as u64 + 1),
-            advertise: addresses[at].clone(),
             groups: Some(GROUPS),
             cluster_name: "prod".into(),
             bootstrap_node_id: NodeId(1),
             routes: addresses.clone(),
-            discovery: None,
-            log_format: LOG_FORMAT,
-            has_bucket: false,
-            shared: SharedSettings::default(),
+            ..MembershipSettings::alone(NodeId(at as u64 + 1), &addresses[at])
         },
         disk: SimulatedDisk::new(
             &engine.rng().fork(&format!("n{at}")),

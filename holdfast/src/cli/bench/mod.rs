@@ -128,7 +128,7 @@ impl BenchArgs {
     /// Runs the command and returns the exit code.
     pub(crate) async fn run(self, variables: Variables, mut io: IoStreams) -> u8 {
         let json = self.server.json;
-        let result = match self.server.server(variables, &mut io) {
+        let result = match Server::new(&self.server, variables) {
             Ok(server) => self.command.measure(server, &mut io).await,
             Err(failure) => Err(failure),
         };

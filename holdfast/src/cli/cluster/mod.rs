@@ -221,7 +221,7 @@ impl ClusterArgs {
     /// The same, given whether a person can be asked for confirmation.
     pub(super) async fn run_with(self, is_interactive: bool, variables: Variables, mut io: IoStreams) -> u8 {
         let json = self.server.json;
-        let result = match (self.command, self.server.server(variables, &mut io)) {
+        let result = match (self.command, Server::new(&self.server, variables)) {
             (Command::Init(args), _) => init::run(&args, json, &mut io.stdout).await,
             (Command::RotateSecret(args), server) => init::rotate::run(&args, server, json, &mut io).await,
             (Command::Renew(args), _) => init::renew::run(&args, json, &mut io.stdout),

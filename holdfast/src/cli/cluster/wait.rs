@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use http::{Request, Uri};
+use http::Uri;
 use net::rt;
 use node::admin_api::{Action, ClusterReport, NodeProgress, Operation, OperationState};
 use serde::Deserialize;
@@ -46,7 +46,7 @@ pub(super) async fn wait(
     let mut shown = String::new();
     let mut failures = 0;
     loop {
-        let body = match server.call(Request::get(&urls[0]), "").await {
+        let body = match server.get_from_member(&urls[0]).await {
             Ok(response) => response.into_body(),
             // Another node's advertised address may be unusable from here, or missing from its certificate.
             Err(failure) if failure.is_unreachable() || failure.is_transient() || urls[0] != given => {
@@ -166,7 +166,7 @@ async fn progress(server: &Server, report: &ClusterReport, operation: &Operation
         && operation.action != Action::Drain
         && let Some(node) = report.nodes.iter().find(|node| Some(node.node) == operation.node)
         && let Ok(target) = target::at_node(&server.url, &node.address, "/cluster/status")
-        && let Ok(response) = server.call(Request::get(target), "").await
+        && let Ok(response) = server.get_from_member(&target).await
         && let Ok(NodeProgress { groups }) = parse(response.body())
     {
         let received: u64 = groups.iter().map(|group| group.snapshot_bytes).sum();

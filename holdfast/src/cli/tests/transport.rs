@@ -37,13 +37,16 @@ fn with_certificate(test: impl AsyncFnOnce(&Identity, &str)) {
 }
 
 #[test]
-fn a_redirect_keeps_tls_and_takes_the_token_only_to_a_leader() {
+fn a_redirect_keeps_tls_and_takes_the_token_only_to_a_configured_node() {
     with_certificate(async |identity, ca| {
-        for (code, has_token) in [("not_leader", true), ("moved", false)] {
+        for is_configured in [true, false] {
             let leader = MockServer::start(Some(identity), vec![response("200 OK", "")]).await;
             let head = format!("307 Redirect\nLocation: http://{}/v1/stream/a", leader.address);
-            let follower = MockServer::start(Some(identity), vec![metadata(), error(&head, code)]).await;
-            let url = format!("https://{}", follower.address);
+            let follower = MockServer::start(Some(identity), vec![metadata(), error(&head, "not_leader")]).await;
+            let mut url = format!("https://{}", follower.address);
+            if is_configured {
+                url += &format!(",https://{}", leader.address);
+            }
             let finished = run(&url, &format!("append a {ca}"), b"data").await;
             assert_eq!(finished.code, 0, "{}", finished.err);
             let request = &leader.requests()[0];
@@ -51,7 +54,32 @@ fn a_redirect_keeps_tls_and_takes_the_token_only_to_a_leader() {
                 request.starts_with("post") && request.contains("content-length: 4"),
                 "{request}"
             );
-            assert_eq!(request.contains("bearer secret"), has_token, "{request}");
+            assert_eq!(request.contains("bearer secret"), is_configured, "{request}");
+        }
+    });
+}
+
+#[test]
+fn the_url_of_a_stream_gets_the_token_only_at_a_configured_node() {
+    with_certificate(async |_, _| {
+        for is_configured in [true, false] {
+            let server = MockServer::start(None, vec![error("401 Unauthorized", "unauthorized"); 3]).await;
+            let own = format!("http://{}", server.address);
+            let nodes = if is_configured {
+                own.as_str()
+            } else {
+                "http://127.0.0.1:1"
+            };
+            let finished = run(nodes, &format!("read {own}/v1/stream/a"), b"").await;
+            let requests = server.requests().concat();
+            assert!(requests.contains("/v1/stream/a"), "{requests}");
+            assert_eq!(requests.contains("bearer secret"), is_configured, "{requests}");
+            assert_eq!(
+                finished.err.contains("sent only to the nodes of"),
+                !is_configured,
+                "{}",
+                finished.err
+            );
         }
     });
 }

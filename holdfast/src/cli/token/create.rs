@@ -14,8 +14,8 @@ pub(crate) struct CreateArgs {
     /// Permissions to grant: read, append, create, delete, subscribe, operate, metrics.
     #[arg(long, value_name = "RIGHT,…", value_delimiter = ',', required = true)]
     pub(super) rights: Vec<Right>,
-    /// Restrict the token to a bucket ("chat") or a prefix ("chat/room-1/" or "chat/*"), and subscribe to the ids with a prefix ("__ds/chat-").
-    /// Can be repeated. Default: all streams and subscriptions.
+    /// Restrict the token to a bucket ("chat"), a stream and those below it ("chat/room-1"), or a prefix ("chat/room-*"); and
+    /// subscribe to some ids ("__ds/chat-*"). Can be repeated. Default: all streams and subscriptions.
     #[arg(long, value_name = "STREAMS")]
     on: Vec<String>,
     /// Restrict the token to exactly this stream ("inbox/ann"). Can be repeated, and combined with --on.
@@ -35,22 +35,16 @@ impl CreateArgs {
         let mut scopes = Vec::new();
         let mut warnings = Vec::new();
         for text in &self.on {
-            match Misspelling::of(text) {
-                Some(Misspelling::Prefix(prefix)) if !text.starts_with('=') => scopes.push(prefix),
-                Some(misspelling) => return Err(reject("--on", text, &misspelling)),
-                None => {
-                    if Scope::parse(text)?.ends_inside_segment() {
-                        warnings.push(format!(
-                            "--on {text} is a prefix, so it also covers {text}0 and {text}x. Write --stream {text} for one stream, or \
-                             --on {text}/ for the streams below it"
-                        ));
-                    }
-                    scopes.push(text.clone());
-                }
+            if let Some(misspelling) = Misspelling::of(text) {
+                return Err(reject("--on", text, &misspelling));
             }
+            Scope::parse(text)?;
+            scopes.push(text.clone());
         }
         for text in &self.stream {
-            match Misspelling::of(text) {
+            let exact = format!("={}", text.trim_start_matches('='));
+            // `chat/room-*` is a mistake only as an exact name.
+            match Misspelling::of(text).or_else(|| Misspelling::of(&exact)) {
                 Some(list @ Misspelling::List(_)) => return Err(reject("--stream", text, &list)),
                 Some(misspelling) => {
                     return Err(ScopeFlagError::NotOneStream(Box::new(reject(
@@ -59,7 +53,7 @@ impl CreateArgs {
                         &misspelling,
                     ))));
                 }
-                None => scopes.push(Scope::parse(&format!("={}", text.trim_start_matches('=')))?.to_string()),
+                None => scopes.extend(Scope::parse(&exact)?.iter().map(Scope::to_string)),
             }
         }
         let cluster_wide = self

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use node::access::{permission, scope_hint};
+use node::access::scope_hint;
 use serde_json::{Map, Value};
 
 use crate::units::{self, Expiry};
@@ -26,12 +26,12 @@ pub(crate) struct SignArgs {
     /// Permissions (the `scope` claim), such as "read:chat append:=chat/room-1". Can be repeated.
     #[arg(long, value_name = "PERMISSIONS")]
     scope: Vec<String>,
-    /// Issuer (the `iss` claim).
+    /// Issuer (the `iss` claim), as in access.jwt_issuer.
     #[arg(long)]
-    issuer: Option<String>,
-    /// Audience (the `aud` claim).
+    issuer: String,
+    /// Audience (the `aud` claim), as in access.jwt_audience.
     #[arg(long)]
-    audience: Option<String>,
+    audience: String,
     /// Validity period (seconds, or 15m, 1h, 7d), or its end (2026-07-01T12:00:00Z).
     #[arg(long, value_name = "DURATION|TIME", default_value = "1h", value_parser = units::expiry)]
     pub(super) expires: Expiry,
@@ -56,14 +56,14 @@ impl SignArgs {
     pub(super) fn claims(&self, now_seconds: u64) -> Value {
         let scope = (!self.scope.is_empty()).then(|| self.scope.join(" "));
         let texts = [
-            ("iss", &self.issuer),
-            ("aud", &self.audience),
-            ("sub", &self.subject),
-            ("scope", &scope),
+            ("iss", Some(&self.issuer)),
+            ("aud", Some(&self.audience)),
+            ("sub", self.subject.as_ref()),
+            ("scope", scope.as_ref()),
         ];
         let mut claims = Map::new();
         for (name, text) in texts {
-            claims.extend(text.as_deref().map(|text| (name.to_owned(), text.into())));
+            claims.extend(text.map(|text| (name.to_owned(), text.as_str().into())));
         }
         claims.insert("iat".to_owned(), now_seconds.into());
         claims.insert("exp".to_owned(), (self.expires.ms(now_seconds * 1000) / 1000).into());
@@ -79,17 +79,6 @@ impl SignArgs {
     /// Scopes that probably do not mean what was intended.
     pub(super) fn warnings(&self) -> Vec<String> {
         let words = self.scope.iter().flat_map(|scope| scope.split_whitespace());
-        let warnings = words.filter_map(|word| {
-            scope_hint(word, "").or_else(|| {
-                let (right, scope) = permission(word)?;
-                let scope = scope.filter(|scope| scope.ends_inside_segment())?;
-                let right = right.name();
-                Some(format!(
-                    "{word} is a prefix, so it also covers {scope}0. Write {right}:={scope} for one stream, or {word}/ for the \
-                     streams below it"
-                ))
-            })
-        });
-        warnings.collect()
+        words.filter_map(|word| scope_hint(word, "")).collect()
     }
 }

@@ -101,6 +101,7 @@ impl ImportArgs {
                 .common
                 .transfer(selection, self.target.rename.as_deref(), &server, io)?;
             transfer.verify = self.verify;
+            transfer.allow_unprotected = self.target.allow_unprotected;
             // An archive may be much older than the retention of its streams, which would then arrive empty.
             transfer.restarts_retention = true;
             transfer.dry_run = self.target.confirm.dry_run;

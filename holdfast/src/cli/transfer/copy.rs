@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use node_transfer::{Failure, Plan, Transfer};
 
-use super::{NAMES_HELP, RENAME_HELP, STREAMS_HELP, TransferArgs, VERIFY_HELP, select, summarize};
+use super::{NAMES_HELP, RENAME_HELP, STREAMS_HELP, TransferArgs, UNPROTECTED_HELP, VERIFY_HELP, select, summarize};
 use crate::cli::{ConfirmArgs, IoStreams, ServerArgs, client::Server};
 
 const SOURCE: &str = "Connection to the source";
@@ -41,6 +41,8 @@ pub(in crate::cli) struct CopyArgs {
     /// With --mirror: continue although the source is a copy of the destination, to move back.
     #[arg(long, requires = "mirror")]
     allow_reverse: bool,
+    #[arg(long, help = UNPROTECTED_HELP)]
+    allow_unprotected: bool,
     #[arg(long, help = VERIFY_HELP)]
     verify: bool,
     #[command(flatten)]
@@ -60,6 +62,7 @@ impl CopyArgs {
         let transfer = Transfer {
             verify: self.verify,
             allow_reverse: self.allow_reverse,
+            allow_unprotected: self.allow_unprotected,
             dry_run: self.confirm.dry_run,
             ..self.common.transfer(selection, self.new_name.as_deref(), &server, io)?
         };

@@ -22,6 +22,8 @@ const STREAMS_HELP: &str = "A stream name; a prefix that ends in / or *, such as
 const NAMES_HELP: &str =
     "File with one stream name or absolute path per line, for a server that cannot list its streams";
 const RENAME_HELP: &str = "New name of the stream, or the prefix that replaces the selected one";
+const UNPROTECTED_HELP: &str =
+    "Continue although the source has access rules and the destination has none, or cannot revoke the same tokens";
 const VERIFY_HELP: &str = "Also compare the data that earlier runs have copied";
 
 #[derive(Args, Debug)]

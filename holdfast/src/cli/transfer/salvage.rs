@@ -5,6 +5,7 @@ use std::{path::Path, sync::Arc};
 use net::clock::SystemClock;
 use node::{access::Rules, backup::restore::Progress, replication::Salvaged};
 use node_transfer::{Failure, Selection, Transfer, backup::Undo};
+use storage::disk::Disk;
 
 use super::{summarize, target};
 use crate::cli::{IoStreams, console::StandardError};
@@ -14,7 +15,7 @@ use crate::cli::{IoStreams, console::StandardError};
 /// # Errors
 /// If it lacks anything, or cannot be written.
 pub(crate) async fn save_salvaged(
-    salvaged: Salvaged,
+    (salvaged, disk): (Salvaged, Arc<dyn Disk>),
     rules: Rules,
     file: &Path,
     json: bool,
@@ -22,7 +23,7 @@ pub(crate) async fn save_salvaged(
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
     let transfer = Transfer::new(Selection::All, Arc::new(SystemClock), StandardError::share(json, io));
-    let (mut undo, losses) = Undo::salvage(salvaged, &transfer, progress).await?;
+    let (mut undo, losses) = Undo::salvage(salvaged, disk, &transfer, progress).await?;
     undo.rules = rules;
     target::write(file, None, undo.source(&transfer)?, &transfer, io).await?;
     for loss in &losses {

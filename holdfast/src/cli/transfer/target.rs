@@ -11,7 +11,7 @@ use node_transfer::{
     archive::{ArchiveWriter, is_stdout},
 };
 
-use super::{RENAME_HELP, TransferArgs, summarize};
+use super::{RENAME_HELP, TransferArgs, UNPROTECTED_HELP, summarize};
 use crate::cli::{ConfirmArgs, IoStreams, ServerArgs, client::Server};
 
 /// Where a past state of streams is copied to.
@@ -22,6 +22,8 @@ pub(in crate::cli) struct TargetArgs {
     /// Write the streams to this archive instead of a server.
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) archive: Option<PathBuf>,
+    #[arg(long, help = UNPROTECTED_HELP, conflicts_with = "archive")]
+    pub(super) allow_unprotected: bool,
     #[command(flatten)]
     pub(in crate::cli) confirm: ConfirmArgs,
     #[command(flatten)]
@@ -42,6 +44,7 @@ impl TargetArgs {
         };
         let mut transfer = common.transfer(Selection::parse(selection)?, self.rename.as_deref(), server, io)?;
         transfer.dry_run = self.confirm.dry_run;
+        transfer.allow_unprotected = self.allow_unprotected;
         Ok(transfer)
     }
 

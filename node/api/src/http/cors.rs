@@ -8,10 +8,12 @@
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use node_policy::config::{AccessMode, Config};
 
 use super::{
     errors::{ApiError, ErrorCode},
     headers::vary,
+    local::{self, SEC_FETCH_SITE},
 };
 
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, POST, PATCH, DELETE, OPTIONS");
@@ -34,24 +36,36 @@ const EXPOSED_HEADERS: HeaderValue = HeaderValue::from_static(
 );
 pub(super) const CORP: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 
-const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-
 /// The origins whose pages may use the streams.
 #[derive(Debug)]
 pub(super) enum AllowedOrigins {
     All,
+    /// Those of this machine, which `*` means on a local node.
+    Own,
     /// As browsers spell them.
     Listed(Vec<String>),
 }
 
 impl AllowedOrigins {
+    pub(super) fn of(config: &Config) -> Self {
+        match Self::new(&config.http.cors_origin) {
+            Self::All if config.access.mode() == AccessMode::Local => Self::Own,
+            origins => origins,
+        }
+    }
+
     /// From `http.cors_origin`.
-    pub(super) fn new(listed: &[String]) -> Self {
+    fn new(listed: &[String]) -> Self {
         if listed.iter().any(|origin| origin == "*") {
             Self::All
         } else {
             Self::Listed(listed.to_vec())
         }
+    }
+
+    /// Whether the operator has named an origin.
+    pub(super) fn lists(&self, origin: &str) -> bool {
+        matches!(self, Self::Listed(origins) if origins.iter().any(|listed| listed == origin))
     }
 
     /// Refuses writes from pages of other origins. A browser sends plain text for any page, and only keeps the response from it.
@@ -74,6 +88,11 @@ impl AllowedOrigins {
         headers.insert(CORP, HeaderValue::from_static("cross-origin"));
         let allowed = match self {
             Self::All => Some(HeaderValue::from_static("*")),
+            // Other pages get only errors and preflights, which no cache gives to another origin.
+            Self::Own => {
+                let is_own = origin.is_none_or(|origin| origin.to_str().is_ok_and(local::is_own_page));
+                is_own.then_some(HeaderValue::from_static("*"))
+            }
             Self::Listed(origins) => {
                 // The response depends on the origin even if that is not allowed.
                 vary(headers, HeaderValue::from_static("origin"));
@@ -81,7 +100,10 @@ impl AllowedOrigins {
                 origin.filter(is_listed).cloned()
             }
         };
-        let (allows_all, is_page) = (matches!(self, Self::All), origin.is_some() && allowed.is_some());
+        let (allows_all, is_page) = (
+            matches!(self, Self::All | Self::Own),
+            origin.is_some() && allowed.is_some(),
+        );
         if let Some(allowed) = allowed {
             headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
             if !allows_all {

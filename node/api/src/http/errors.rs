@@ -105,7 +105,7 @@ error_codes! {
     WebhookUrlRejected = 400 "WEBHOOK_URL_REJECTED",
     /// the token is missing, unknown, invalid, expired or revoked; or a required client certificate is missing
     Unauthorized = 401 "unauthorized",
-    /// replaces `forbidden` and `origin_not_allowed` for a producer append, where clients take any 403 for a stale epoch
+    /// replaces `forbidden`, `origin_not_allowed` and `local_only` for a producer append, where clients take any 403 for a stale epoch
     InsufficientScope = 401 "insufficient_scope",
     /// `Authorization` does not hold a wake token of this subscription
     TokenInvalid = 401 "TOKEN_INVALID",
@@ -115,6 +115,8 @@ error_codes! {
     ProducerFenced = 403 "producer_fenced",
     /// the write comes from a page whose origin is not in `http.cors_origin`
     OriginNotAllowed = 403 "origin_not_allowed",
+    /// the node has no access rules, and the request names another host, comes from a page of another site, or was forwarded
+    LocalOnly = 403 "local_only",
     /// admin requests are accepted only at `server.second_listen` or, if that is not set, from the node's own machine
     OperatorOnly = 403 "operator_only",
     /// the stream does not exist, or has expired
@@ -219,6 +221,8 @@ error_codes! {
     NotImplemented = 501 "not_implemented",
     /// no quorum is reachable, or this node lags far behind; nothing was stored
     NoLeader = 503 "no_leader",
+    /// the cluster has access rules, but this node has none; nothing was stored
+    AccessRulesMissing = 503 "access_rules_missing",
     /// the node is overloaded; nothing was stored
     Backpressure = 503 "backpressure",
     /// the data is in the object store, which is unreachable

@@ -20,7 +20,7 @@
 //! | | `gzip`, `date`, `counts` | compression; the `Date` header; metrics |
 //! | 2: requests | `routes`, `request` | parse the path, and the rest of the request head |
 //! | | `body`, `json` | read request bodies within their limits; JSON mode |
-//! | | `framing`, `cors` | checks of every request head |
+//! | | `framing`, `cors`, `local` | checks of every request head |
 //! | 1: protocol | `errors` | error codes, and the format of errors |
 //! | | `headers`, `query`, `offsets`, `lifetime`, `restored_tags` | header names and values; query parameters; qualified offsets; expiry and retention; entity tags |
 //! | | `connection`, `console` | properties of the connection; the files of the console |
@@ -44,6 +44,7 @@ mod headers;
 mod json;
 mod lifetime;
 mod live;
+mod local;
 mod offsets;
 mod query;
 mod refusal;

@@ -9,8 +9,9 @@ use net::{clock::Clock, rng::RngSource, rt};
 use node_controlplane::admin;
 use node_controlplane::operations::Operations;
 use node_dataplane::service::Service;
+use node_membership::cluster::protection::RULES_MISSING;
 use node_policy::budget::ClientId;
-use node_policy::config::ReadConsistency;
+use node_policy::config::{AccessMode, ReadConsistency};
 use node_subscriptions::Subscriptions;
 
 use super::{
@@ -24,15 +25,16 @@ use super::{
     console,
     cors::AllowedOrigins,
     date::Date,
-    errors::ApiError,
+    errors::{ApiError, ErrorCode},
     framing, gzip,
     handlers::{self, Context, Shared},
     headers::vary,
-    offsets, refusal,
+    local, offsets, refusal,
     request::{self, ApiRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
     restored_tags,
+    routes::ClusterPath,
     usage::{Consumer, CountedRequest},
 };
 use crate::traces::{Recorder, RequestTrace, Traces};
@@ -68,7 +70,7 @@ impl Http {
         traces: Option<Arc<dyn Traces>>,
     ) -> Self {
         Self {
-            origins: AllowedOrigins::new(&node.config.http.cors_origin).into(),
+            origins: AllowedOrigins::of(&node.config).into(),
             date: Date::new(clock.clone()).into(),
             cx: Arc::new(Shared::new(
                 node,
@@ -232,8 +234,15 @@ impl Http {
         }
         let denied = |error| avoid_forbidden_for_producers(error, head);
         framing::check(head)?;
+        // A preflight shows nothing, and its response does not allow a foreign origin.
+        if self.cx.node.config.access.mode() == AccessMode::Local && head.method != Method::OPTIONS {
+            local::check(head, |origin| self.origins.lists(origin)).map_err(denied)?;
+        }
         self.origins.check(head).map_err(denied)?;
         let mut request = request::parse(head, &self.cx.node.config)?;
+        if self.cx.node.membership.lacks_access_rules() && !is_for_monitoring(head, &request) {
+            return Err(ErrorCode::AccessRulesMissing.with_message(RULES_MISSING));
+        }
         if !knows_its_tags && !matches!(request, ApiRequest::Console(_) | ApiRequest::Admin(_)) {
             return Err(restored_tags::unknown());
         }
@@ -312,5 +321,16 @@ impl Http {
             restored_tags::resolve(&mut head.headers, restore);
         }
         is_member
+    }
+}
+
+/// Whether a request only asks how the nodes are, as a rolling restart does, and learns no name of a stream.
+fn is_for_monitoring(head: &Parts, request: &ApiRequest) -> bool {
+    match request {
+        ApiRequest::Admin(_) => true,
+        ApiRequest::Cluster(ClusterPath::Nodes | ClusterPath::Operations | ClusterPath::Operation(_)) => {
+            head.method.is_safe()
+        }
+        _ => head.method == Method::OPTIONS,
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct StartingResponses {
 
 impl StartingResponses {
     pub(crate) fn new(config: &Config) -> Self {
-        let origins = AllowedOrigins::new(&config.http.cors_origin);
+        let origins = AllowedOrigins::of(config);
         Self { origins }
     }
 

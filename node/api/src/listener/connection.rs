@@ -309,7 +309,8 @@ impl Connections {
             Sniffed::Http2(_) if !encryption.allows_plain_clients() => return Err(plaintext()),
             sniffed => (sniffed, None),
         };
-        if matches!(sniffed, Sniffed::Peer(_)) && remote != Some(Remote::Node) && !encryption.allows_plain_nodes() {
+        let is_plain_peer = matches!(sniffed, Sniffed::Peer(_)) && remote != Some(Remote::Node);
+        if is_plain_peer && !(encryption.allows_plain_nodes() && self.peers.needs_plain_peers()) {
             let cause = "a peer connected without cluster.secret or cluster.ca";
             return Err(Unidentified::Rejected(Rejection::Peer, cause.into()));
         }

@@ -17,6 +17,7 @@
 //! | `lifetimes` | restarts TTLs, and finds what expires at once |
 //! | `history` | a replayed backup, with what was deleted on the way |
 //! | `offline` | groups that run without a node |
+//! | `protection` | whether a backup is protected, and its latest revocations |
 //! | `progress` | reports to the operator |
 //! | `reader` | reads a backup |
 //! | `rehearsal` | tries a restore in a scratch directory, before anything is fenced |
@@ -41,6 +42,7 @@ mod later;
 mod lifetimes;
 pub mod offline;
 mod progress;
+mod protection;
 mod reader;
 mod registers;
 mod rehearsal;
@@ -72,6 +74,7 @@ pub use extract::Extraction;
 pub use found::{Found, Target, timestamp};
 pub use history::{Deletion, DeletionKind, History, Keep, PastCursor, PastStream};
 pub use progress::Progress;
+pub use protection::{is_protected, latest_revocations};
 pub(crate) use reader::Heads;
 pub use reader::{BackupReader, GroupFound};
 pub use replay::{FilledGroups, last_object_term, replay_as_leader, replay_backup};
@@ -141,6 +144,9 @@ pub async fn prepare(
         rehearsals.next().ok_or(RestoreError::StillWriting { cluster })?;
         (found, backup) = (current, listed);
     };
+    if found.is_protected {
+        membership.inherit_protection().await?;
+    }
     membership.set_carried(carried).await.map_err(RestoreError::Carry)?;
     take_over(&store, &membership, found, now_ms)
         .await

@@ -23,6 +23,7 @@ mod warnings;
 use node_dataplane::service::Service;
 use node_model::ids::{GroupId, NodeId};
 use node_model::stream::REGISTRY_GROUP;
+use node_policy::config::AccessMode;
 use node_raftstore::replication::{Leader, TierSizes};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -50,6 +51,7 @@ pub fn health() -> Report {
 struct Status {
     version: &'static str,
     advertise: String,
+    access: AccessMode,
     /// The leader of group 0, for programs that expect one leader per cluster.
     leader_id: Option<NodeId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -78,6 +80,7 @@ pub fn status(service: &Service, process: &ProcessSource) -> Report {
     let status = Status {
         version: env!("CARGO_PKG_VERSION"),
         advertise: service.config.advertised().to_owned(),
+        access: service.config.access.mode(),
         leader_id: match service.groups.leader(REGISTRY_GROUP) {
             Leader::ThisNode => Some(service.config.server.node_id),
             Leader::Other { node } => Some(node.node()),

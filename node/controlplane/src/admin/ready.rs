@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::Instant;
 use node_dataplane::service::{Service, peer_reports::Reach};
+use node_membership::cluster::protection::RULES_MISSING;
 use node_membership::cluster::roster::{AdminRequest, Roster};
 use node_membership::peer::NotExecuted;
 use node_model::ids::{GroupId, NodeId};
@@ -92,6 +93,12 @@ pub fn unready_reasons(service: &Service, roster: Option<&Roster>) -> Vec<String
 fn facts(service: &Service, roster: Option<&Roster>) -> Facts {
     let (leaders, member) = (&service.leaders, service.groups.member_id());
     let mut defects = local_reasons(service);
+    defects.extend(
+        service
+            .membership
+            .lacks_access_rules()
+            .then(|| RULES_MISSING.to_owned()),
+    );
     defects.extend(leaders.out_of_space());
     defects.extend(service.store_check.lacks_cold_data());
     defects.extend(service.fitness.unready_reason());

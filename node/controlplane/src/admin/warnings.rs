@@ -1,12 +1,12 @@
 //! Warnings: what works now, but should be changed.
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 use net::{encryption::Encryption, rt};
 use node_dataplane::service::Service;
+use node_membership::cluster::protection::RULES_MISSING;
 use node_model::timestamp;
 use node_policy::access::Access;
-use node_policy::config::Config;
 
 /// The warning begins when this share of a certificate's lifetime is left. Renewal tools act when a third is left.
 const EXPIRY_SHARE: u64 = 6;
@@ -23,15 +23,13 @@ const TOKEN_WARNINGS_MAX: usize = 5;
 /// How often the credentials of a running node are checked.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-const LOST_ACCESS_RULES: &str = "this node has run with access rules, and now has none: every client can read, modify \
-    and delete all streams; configure the rules again and set access.required = true, or confirm this with \
-    access.required = false";
+const PLAIN_PEERS: &str = "peer connections are not authenticated until every member has cluster.secret or cluster.ca: \
+    add it to the remaining nodes, and then remove cluster.plain";
 
 /// The warnings about this node.
 pub fn warnings(service: &Service) -> Vec<String> {
     let encryption = service.encryption.as_deref();
-    let mut warnings = Vec::from_iter(lost_access_rules(service));
-    warnings.extend(exposure(&service.config, encryption));
+    let mut warnings = exposure(service);
     let now_ms = service.groups.wall_clock_ms();
     warnings.extend(credential_warnings(&service.access, encryption, now_ms));
     warnings
@@ -50,13 +48,19 @@ pub fn credential_warnings(access: &Access, encryption: Option<&dyn Encryption>,
 
 /// The warnings about this node that the status of the whole cluster also has.
 pub(crate) fn cluster_warnings(service: &Service) -> Vec<String> {
-    let lost = lost_access_rules(service);
-    lost.into_iter().chain(expiry_warnings(service)).collect()
+    [exposure(service), expiry_warnings(service)].concat()
 }
 
-fn lost_access_rules(service: &Service) -> Option<String> {
-    let is_lost = service.membership.has_lost_access_rules();
-    is_lost.then(|| LOST_ACCESS_RULES.to_owned())
+/// The warnings about who can use this node.
+fn exposure(service: &Service) -> Vec<String> {
+    let membership = &service.membership;
+    let conditions = [
+        (membership.lacks_access_rules(), RULES_MISSING),
+        (membership.awaits_peer_authentication(), PLAIN_PEERS),
+    ];
+    let applicable = conditions.into_iter().filter(|(applies, _)| *applies);
+    let warnings = applicable.map(|(_, text)| text.to_owned());
+    warnings.chain(service.config.open_warning()).collect()
 }
 
 /// The warnings about the credentials of this node that expire soon.
@@ -83,30 +87,6 @@ pub(super) async fn watch_expiry(service: &Service) {
         }
         logged = warnings;
     }
-}
-
-/// The warning for a node that other machines can reach without authentication.
-fn exposure(config: &Config, encryption: Option<&dyn Encryption>) -> Option<String> {
-    let listeners = [Some(&config.server.listen), config.server.second_listen.as_ref()];
-    let is_public = |listen: &&String| {
-        listen
-            .parse::<SocketAddr>()
-            .is_ok_and(|listen| !listen.ip().is_loopback())
-    };
-    let listen = listeners.into_iter().flatten().find(is_public)?;
-    if !config.authenticates_clients() {
-        return Some(format!(
-            "no access rules are configured: any client that can reach {listen} can read, modify and delete all streams; set \
-             access.rules, or keep the port private"
-        ));
-    }
-    let accepts_plain_peers = config.cluster.is_some() && encryption.is_none_or(Encryption::allows_plain_nodes);
-    accepts_plain_peers.then(|| {
-        format!(
-            "peer connections are not authenticated: any client that can reach {listen} can impersonate a node and bypass the access \
-             rules; set cluster.secret or cluster.ca"
-        )
-    })
 }
 
 fn expiries(access: &Access, encryption: Option<&dyn Encryption>, now_ms: u64) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io, sync::Arc};
 use bytes::Bytes;
 use net::rt;
 use node_coldstorage::backup::restore::{Progress, RestoreError, Silence, offline};
-use node_membership::cluster::{Carried, FormerMember, IdentityError, revocations_in};
+use node_membership::cluster::{Carried, FormerMember, IdentityError, protection, revocations_in};
 use node_membership::identity::{Restore, UniqueId};
 use node_policy::decision_row::DecisionRow;
 use node_raftstore::objects::{Options, Owner, Store};
@@ -49,9 +49,15 @@ pub(super) async fn execute(
     let rebuilt_bytes = repaired.as_ref().map_or(0, |repaired| repaired.bytes(&own_groups));
     check_space(node.disk.clone(), import.bytes() + rebuilt_bytes).await?;
     let carried = carried_by(node, &others).await?;
+    let is_protected = takes_protected_data(node, &others, store.as_deref(), report.cluster).await?;
 
     if !progress.confirm(&report) {
         return Err(RestoreError::Cancelled.into());
+    }
+    if is_protected {
+        protection::protect(node.disk.clone())
+            .await
+            .map_err(IdentityError::Io)?;
     }
     if let Some(store) = &store {
         take_over(store, node, &report, progress).await?;
@@ -89,6 +95,27 @@ async fn carried_by(node: &LocalNode<'_>, others: &[Survivor]) -> Result<Carried
         carried.revoked.extend(revoked);
     }
     Ok(carried)
+}
+
+/// Whether any source of the recovery is protected. The survivor may have been down since before the cluster had rules.
+async fn takes_protected_data(
+    node: &LocalNode<'_>,
+    others: &[Survivor],
+    store: Option<&Store>,
+    cluster: UniqueId,
+) -> Result<bool, RestoreError> {
+    for disk in others.iter().map(|other| &other.directory.disk).chain([&node.disk]) {
+        if protection::is_protected(disk.clone())
+            .await
+            .map_err(IdentityError::Io)?
+        {
+            return Ok(true);
+        }
+    }
+    match store {
+        Some(store) => Ok(store.is_protected(cluster.0).await?),
+        None => Ok(false),
+    }
 }
 
 /// Claims the next generation of the S3 bucket, once no node writes heartbeats to it.

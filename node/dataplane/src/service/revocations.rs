@@ -3,6 +3,9 @@
 //! The [`Register`] `__ds/revocations` orders revocations, and is backed up. Every node follows it, and keeps a copy in
 //! a file. Nodes also exchange their copies, which needs no quorum. The set only grows, so copies are merged by union.
 //!
+//! A node with access rules creates the register, so its existence also [records](was_protected) that the data of the
+//! cluster is protected.
+//!
 //! A node may have missed a revocation while it was down. So requests with a static token wait until it is
 //! *synchronized*: it has read the register with a quorum, or else has exchanged copies with peers for [`GRACE`].
 
@@ -24,6 +27,7 @@ use node_model::ids::{GroupId, NodeId};
 use node_model::stream::{LOG_FORMAT_STORAGE, Outcome, StreamName, group_of};
 use node_policy::access::{Access, Digest, Revoked};
 use node_policy::config::WriteRouting;
+use node_raftstore::replication::GroupView;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Notify};
 
@@ -90,6 +94,20 @@ pub enum Demand {
 pub struct Stored {
     pub version: u64,
     pub sha256: Revoked,
+}
+
+/// The group of the register, of so many.
+#[must_use]
+pub fn group(groups: u32) -> GroupId {
+    group_of(&StreamName::revocations(), groups)
+}
+
+/// Whether the cluster has ever had access rules, according to a replica of [that group](group).
+///
+/// # Errors
+/// If the index fails.
+pub fn was_protected(view: &GroupView) -> io::Result<bool> {
+    Ok(view.row(&StreamName::revocations())?.is_some())
 }
 
 /// See the [module](self).
@@ -227,15 +245,17 @@ impl Revocations {
         self.is_synchronized.store(true, Ordering::Release);
         self.synchronized.notify_waiters();
         let mut seen = (0, 0);
+        // Peers rely on the file, and the first poll may wait for a quorum. A failure is retried below.
+        let _persisted = self.persist().await;
         loop {
-            if let Err(error) = self.persist().await {
-                tracing::debug!(%error, "failed to write the file `revocations`");
-            }
-            rt::sleep(POLL_INTERVAL).await;
             let followed = self.follow(&mut seen).await;
             if followed.is_err() || self.reader.leaders.is_stale(&self.register.0) {
                 self.exchange().await;
             }
+            if let Err(error) = self.persist().await {
+                tracing::debug!(%error, "failed to write the file `revocations`");
+            }
+            rt::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -271,6 +291,9 @@ impl Revocations {
         let view = self.reader.views.of(self.group()).until(deadline);
         let row = view.row(&self.register.0).await.map_err(ReadError::from)?;
         drop(view);
+        if row.is_none() {
+            self.create(deadline).await?;
+        }
         let state = (row.map_or(0, |row| row.tail.0), self.access.revoked().len());
         if state != *seen {
             // This also stores the revocations again that a forced recovery has lost.
@@ -325,19 +348,21 @@ impl Revocations {
                     return Ok(());
                 }
                 Update::Conflict => {}
-                Update::NoStream => {
-                    let create = self.register.create();
-                    let created = self
-                        .buckets
-                        .create(create, Missing::Made, WriteRouting::Forward, deadline);
-                    expect_outcome!(created.await?, Outcome::Created { .. } | Outcome::Exists { .. } => ())?;
-                }
+                Update::NoStream => self.create(deadline).await?,
                 Update::Unexpected => {
                     let because = format!("unexpected outcome: {outcome:?}");
                     return Err(WriteError::Unknown { because }.into());
                 }
             }
         }
+    }
+
+    async fn create(&self, deadline: Instant) -> Result<(), RevocationError> {
+        let create = self.register.create();
+        let created = self
+            .buckets
+            .create(create, Missing::Made, WriteRouting::Forward, deadline);
+        Ok(expect_outcome!(created.await?, Outcome::Created { .. } | Outcome::Exists { .. } => ())?)
     }
 
     /// Exchanges copies with all peers, and returns for each whether it has responded.
@@ -389,7 +414,7 @@ impl Revocations {
     }
 
     fn group(&self) -> GroupId {
-        group_of(&self.register.0, self.reader.leaders.groups.count())
+        group(self.reader.leaders.groups.count())
     }
 
     fn deadline(&self) -> Instant {

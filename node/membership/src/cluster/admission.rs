@@ -12,6 +12,7 @@ use super::{
     identity_file::Identity,
     join_requests::{JoinRequest, Screening},
     object_stores::StoreName,
+    plain_peers::NOT_AUTHENTICATED,
     rejection::not_admitted,
     roster::{JoiningNode, Roster},
     shared_settings::SharedSettings,
@@ -109,6 +110,7 @@ impl ClusterMembership {
         let outdated = (supported < in_use).then(|| {
             format!("its version or its `raft.log_format` allows log format {supported}, but the cluster uses {in_use}")
         });
+        let unauthenticated = self.awaits_peer_authentication().then(|| NOT_AUTHENTICATED.to_owned());
         JoinRequest {
             joining_node: JoiningNode {
                 data: hello.data,
@@ -117,7 +119,9 @@ impl ClusterMembership {
                 profile: extension.profile.clone(),
                 log_format: supported,
             },
-            conflict: outdated.or_else(|| self.settings_for_admission().conflict(&extension.settings)),
+            conflict: outdated
+                .or(unauthenticated)
+                .or_else(|| self.settings_for_admission().conflict(&extension.settings)),
             store: ours.compare(extension.store.as_ref()),
             mark: mark.zip(extension.is_marked),
         }
@@ -125,7 +129,8 @@ impl ClusterMembership {
 
     /// The settings that a new node must fit. An edge node may have no S3 bucket, and then lacks the settings for one.
     fn settings_for_admission(&self) -> SharedSettings {
-        let (own, record) = (self.shared_settings(), self.bootstrap_record());
+        let (mut own, record) = (self.shared_settings(), self.bootstrap_record());
+        self.declare_access_of_cluster(&mut own);
         let observed = self.observed();
         match record.filter(|_| observed.profile.role == NodeRole::Edge) {
             Some(record) => own.completed_by(record.members.keys().filter_map(|member| observed.settings.get(member))),

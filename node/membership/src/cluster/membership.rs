@@ -15,7 +15,7 @@ use net::{
     rt::{self, Instant, Mutex, MutexGuard},
 };
 use node_model::ids::{MemberId, NodeId};
-use node_policy::config::{Config, VOTERS_DEFAULT};
+use node_policy::config::{ACCESS_REQUIRED, Config, VOTERS_DEFAULT};
 use node_policy::decision_row::DecisionRow;
 use serde::Serialize;
 use storage::disk::Disk;
@@ -85,6 +85,8 @@ pub(super) struct Inner {
     start: Start,
     /// Whether this start is on the disk. Until then no peer may learn of it.
     is_persisted: AtomicBool,
+    /// See [`ClusterMembership::lacks_access_rules`]. Every request reads it.
+    pub(super) lacks_access_rules: AtomicBool,
     /// How this node connects to others.
     options: Mutex<PeerOptions>,
     /// Signalled when the identity has changed, or the node is excluded.
@@ -106,8 +108,6 @@ pub(super) struct Observed {
     pub(super) store: Option<StoreName>,
     /// Whether this start has put its mark there.
     pub(super) is_marked: bool,
-    /// See [`ClusterMembership::has_lost_access_rules`].
-    pub(super) has_lost_access_rules: bool,
     /// This node's zone and role.
     pub(super) profile: Profile,
     /// Its `cluster.voters`.
@@ -178,6 +178,7 @@ impl ClusterMembership {
             start: starts.own,
             starts: tokio::sync::Mutex::new(starts),
             is_persisted: AtomicBool::new(false),
+            lacks_access_rules: AtomicBool::new(false),
             options: Mutex::default(),
             observed: Mutex::new(observed),
             changed: Notify::new(),
@@ -280,6 +281,10 @@ impl ClusterMembership {
         if self.is_member() {
             // Its configuration may omit the number.
             shared.0.insert("cluster.groups".into(), self.groups().to_string());
+        }
+        if self.lacks_access_rules() {
+            // It passes protected data on to other members, which must learn that too.
+            shared.0.insert(ACCESS_REQUIRED.into(), "true".into());
         }
         shared
     }

@@ -10,10 +10,11 @@
 //! | file | contents |
 //! |---|---|
 //! | `membership`, `peer_policy` | the membership of the running node: its identity; its side of handshakes |
-//! | `identity_file`, `text_file` | the file `identity` in the data directory; the form of such files |
+//! | `identity_file`, `text_file`, `marker_file` | the file `identity` in the data directory; the form of such files; empty ones |
 //! | `revocations_file` | this node's copy of the revoked access tokens |
 //! | `starts` | tells a data directory from an older copy of it |
-//! | `access_rules` | whether a node has lost the access rules of an earlier start |
+//! | `protection` | keeps protected data from being served without access rules |
+//! | `plain_peers` | peers that do not authenticate, while a cluster adds its secret |
 //! | `handshake_result` | the rules by which a node accepts or rejects another one; pure |
 //! | `extension` | what a handshake carries besides the hello |
 //! | `exclusion`, `rejection` | stops a node that can no longer be a member; the errors of such nodes |
@@ -35,7 +36,6 @@
 //! | `log_format` | negotiation of the format of commands in the log |
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
-mod access_rules;
 mod admission;
 mod carried_file;
 mod discovery;
@@ -47,12 +47,15 @@ mod join;
 mod join_requests;
 mod layout;
 mod log_format;
+mod marker_file;
 mod member_settings;
 mod membership;
 mod object_stores;
 mod peer_policy;
+mod plain_peers;
 mod profiles;
 mod promises;
+pub mod protection;
 pub mod quarantine;
 mod recovery;
 mod rejection;

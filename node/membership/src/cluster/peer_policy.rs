@@ -12,6 +12,7 @@ use super::{
     handshake_result::{HandshakeResult, evaluate},
     identity_file::Identity,
     object_stores::{DeclaredStore, StoreName},
+    protection::ProtectionError,
     rejection::{Excluded, Rejection},
     shared_settings::SharedSettings,
     starts::StartCheck,
@@ -47,7 +48,11 @@ impl ClusterMembership {
 
     /// The same for an address where usually no process runs.
     pub(super) async fn probe(&self, address: &str) -> Result<Peer, String> {
-        let mut options = self.options().clone();
+        let options = self.options().clone();
+        self.probe_with(address, options).await
+    }
+
+    pub(super) async fn probe_with(&self, address: &str, mut options: PeerOptions) -> Result<Peer, String> {
         options.handshake = PROBE_TIMEOUT;
         self.identify_with(address, &options).await
     }
@@ -137,6 +142,8 @@ impl ClusterMembership {
     /// Takes over what an accepted member reports.
     async fn accept(&self, peer: &Peer) -> Result<(), HandshakeRefusal> {
         self.check_start(peer).await?;
+        let met = self.meet_protection_of(&peer.extension.settings).await;
+        met.map_err(|error| ProtectionError::Marker(error).to_string())?;
         if let (None, restore @ Some(_)) = (self.last_restore(), peer.extension.restore) {
             // This node joined while it, or the node that it asked, ran an earlier version.
             let stored = self.replace(|identity| Identity { restore, ..identity }).await;
@@ -244,6 +251,10 @@ impl HandshakePolicy for ClusterMembership {
                 HandshakeResult::Rejected(why) | HandshakeResult::NotAdmitted(why) => Err(why.into()),
             }
         })
+    }
+
+    fn needs_plain_peers(&self) -> bool {
+        !self.has_outlived_plain_peers()
     }
 
     fn exclusion(&self, theirs: &Hello) -> Option<Exclusion> {

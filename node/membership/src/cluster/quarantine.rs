@@ -14,7 +14,7 @@ use storage::disk::Disk;
 use super::identity_file::{Identity, IdentityError, JOURNAL, NAME, Refill};
 pub use super::startup::Denied;
 use super::startup::{Data, Responses, Step};
-use super::{ClusterMembership, join::refusal, starts};
+use super::{ClusterMembership, join::refusal, marker_file, starts};
 use crate::peer::{Message, Peers};
 
 /// How long a peer may take to collect the reports of all members.
@@ -139,15 +139,7 @@ pub async fn is_index_marked(disk: Arc<dyn Disk>) -> io::Result<bool> {
 /// # Errors
 /// If the disk fails.
 pub async fn mark_index(disk: Arc<dyn Disk>, is_corrupt: bool) -> io::Result<()> {
-    let (changed, unchanged) = if is_corrupt {
-        (disk.create(INDEX_MARKER).await.map(drop), io::ErrorKind::AlreadyExists)
-    } else {
-        (disk.remove(INDEX_MARKER).await, io::ErrorKind::NotFound)
-    };
-    match changed {
-        Err(error) if error.kind() != unchanged => Err(error),
-        _ => disk.sync_dir("").await,
-    }
+    marker_file::set(&*disk, INDEX_MARKER, is_corrupt).await
 }
 
 /// Whether the data of a node is to be set aside before it starts.

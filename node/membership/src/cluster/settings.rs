@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use node_model::ids::NodeId;
 use node_model::stream::LOG_FORMAT;
-use node_policy::config::{ColdBackend, Config};
+use node_policy::config::{AccessMode, ColdBackend, Config, PlainConnections};
 
 use super::shared_settings::SharedSettings;
 
@@ -30,6 +30,10 @@ pub struct MembershipSettings {
     pub log_format: u8,
     /// Whether it uses an S3 bucket.
     pub has_bucket: bool,
+    /// Whom it serves.
+    pub access: AccessMode,
+    /// Whether it has access control, and `cluster.plain = "accept"`.
+    pub is_adding_secret: bool,
     /// Its settings that are compared with those of other nodes.
     pub shared: SharedSettings,
 }
@@ -41,6 +45,7 @@ impl MembershipSettings {
         let single = Self {
             log_format: config.raft.log_format_max(),
             has_bucket: config.cold.backend == ColdBackend::S3,
+            access: config.access.mode(),
             shared: SharedSettings(config.shared()),
             ..Self::alone(config.server.node_id, config.advertised())
         };
@@ -48,6 +53,7 @@ impl MembershipSettings {
         match &config.cluster {
             None => single,
             Some(cluster) => Self {
+                is_adding_secret: config.authenticates_clients() && cluster.plain == PlainConnections::Accept,
                 groups: cluster.groups,
                 cluster_name: cluster.name.clone(),
                 bootstrap_node_id: cluster.bootstrap_node_id,
@@ -72,6 +78,8 @@ impl MembershipSettings {
             discovery: None,
             log_format: LOG_FORMAT,
             has_bucket: false,
+            access: AccessMode::Local,
+            is_adding_secret: false,
             shared: SharedSettings::default(),
         }
     }

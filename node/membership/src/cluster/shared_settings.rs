@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node_policy::config::{is_conflict, shared_duration};
+use node_policy::config::{ACCESS_REQUIRED, AccessMode, is_conflict, shared_duration};
 use serde::{Deserialize, Serialize};
 
 /// The name and value of each setting, as in a configuration file.
@@ -43,16 +43,29 @@ impl SharedSettings {
 
     /// Why a node with the settings `theirs` cannot be in one cluster with this one, if so.
     pub(super) fn conflict(&self, theirs: &Self) -> Option<String> {
-        // An empty directory has no record of it, and its node would serve the data of all others.
-        let required = "access.required";
-        if self.0.get(required).is_some_and(|value| value == "true") && !theirs.0.contains_key(required) {
-            return Some(format!(
-                "the cluster requires access control, but it does not set `{required} = true`"
-            ));
+        match (self.access(), theirs.access()) {
+            // An empty directory has no record of the protection, and its node would serve the data of all others.
+            (AccessMode::Protected, AccessMode::Local | AccessMode::Open) => {
+                return Some("the cluster requires access control, but it has no access rules".to_owned());
+            }
+            // The members would stop serving clients.
+            (AccessMode::Local, AccessMode::Protected) => {
+                return Some("it has access rules, but the members of the cluster have none".to_owned());
+            }
+            _ => {}
         }
         let mut differing = self.differing(theirs);
         let (name, ours, theirs) = differing.find(|(name, ours, theirs)| is_conflict(name, ours, theirs))?;
         Some(format!("its `{name}` is {theirs}, but that of the cluster is {ours}"))
+    }
+
+    /// Whom the node serves.
+    pub(super) fn access(&self) -> AccessMode {
+        match self.0.get(ACCESS_REQUIRED).map(String::as_str) {
+            None => AccessMode::Local,
+            Some("false") => AccessMode::Open,
+            Some(_) => AccessMode::Protected,
+        }
     }
 
     /// For how long the node votes for no other candidate after it has heard from a leader. Zero if it does not say.

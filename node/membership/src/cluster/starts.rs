@@ -74,9 +74,12 @@ pub(super) struct Starts {
     /// The longest promise that a start of this node may still be bound by, in milliseconds: see `promises`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     promise_ms: Option<u64>,
-    /// Whether this node is expected to have access rules: see `access_rules`.
+    /// Whether this node is expected to have access rules: see `protection`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) had_access_rules: bool,
+    /// Whether it has started with `access.required = false` since it last had any.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_opened: bool,
 }
 
 /// What a node makes of a start that another one shows.

@@ -315,6 +315,8 @@ async fn hosts() -> [Host; 3] {
             discovery: None,
             log_format: LOG_FORMAT,
             has_bucket: false,
+            access: node_policy::config::AccessMode::Local,
+            is_adding_secret: false,
             shared: Default::default(),
         },
         checks_for_original: true,

@@ -58,6 +58,11 @@ pub trait HandshakePolicy: Send + Sync + 'static {
     /// The reason why not.
     fn admit<'a>(&'a self, theirs: &'a Hello, extension: &'a [u8]) -> BoxFuture<'a, Result<(), HandshakeRefusal>>;
 
+    /// Whether connections without authentication are still needed, if the settings allow them at all.
+    fn needs_plain_peers(&self) -> bool {
+        true
+    }
+
     /// Whether the node with this hello must end.
     fn exclusion(&self, _theirs: &Hello) -> Option<Exclusion> {
         None
@@ -116,7 +121,12 @@ impl From<HandshakeRefusal> for ConnectError {
 }
 
 /// Opens a connection, encrypted if that is configured.
-async fn open(address: &str, resolved: &[SocketAddr], options: &PeerOptions) -> Result<TcpStream, ConnectError> {
+async fn open(
+    policy: &dyn HandshakePolicy,
+    address: &str,
+    resolved: &[SocketAddr],
+    options: &PeerOptions,
+) -> Result<TcpStream, ConnectError> {
     let plain = async || {
         let io = TcpStream::connect_any(resolved, options.handshake).await?;
         io.set_nodelay(true)?;
@@ -130,7 +140,7 @@ async fn open(address: &str, resolved: &[SocketAddr], options: &PeerOptions) -> 
     };
     match rt::timeout(options.handshake, encryption.connect(address, io)).await {
         // While a cluster changes over, some nodes don't encrypt yet.
-        Ok(Err(_)) if encryption.allows_plain_nodes() => plain().await,
+        Ok(Err(_)) if encryption.allows_plain_nodes() && policy.needs_plain_peers() => plain().await,
         Ok(encrypted) => Ok(encrypted?),
         Err(rt::Elapsed) => Err(ConnectError::TlsTimeout),
     }
@@ -144,7 +154,7 @@ pub(super) async fn connect(
     options: &PeerOptions,
 ) -> Result<(FrameReader<TcpStream>, Welcome, Bytes), ConnectError> {
     let resolved = options.resolver.resolve(address).await.map_err(ConnectError::Resolve)?;
-    let io = open(address, &resolved, options).await?;
+    let io = open(policy, address, &resolved, options).await?;
     let mut frames = frames(io);
     let exchange = async {
         send_hello(&mut frames, purpose, &policy.hello(), &policy.extension(None)).await?;

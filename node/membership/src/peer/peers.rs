@@ -55,6 +55,11 @@ impl Peers {
         }))
     }
 
+    /// See [`HandshakePolicy::needs_plain_peers`].
+    pub fn needs_plain_peers(&self) -> bool {
+        self.0.policy.needs_plain_peers()
+    }
+
     #[track_caller]
     fn connections(&self) -> MutexGuard<'_, Connections> {
         self.0.connections()

@@ -49,6 +49,7 @@ impl ClaimRule {
         };
         let templates = |texts: Vec<&str>| texts.into_iter().map(template).collect::<Result<Vec<_>, _>>();
         let on = scope_texts(&table.on)?.map(templates).transpose()?;
+        let on = on.map(|templates| templates.concat());
         let rights: Vec<Right> = table.rights.iter().map(|name| name.parse()).collect::<Result<_, _>>()?;
         if let Some(right) = rights.iter().find(|right| on.is_some() && !right.is_scoped()) {
             return Err(EntryError::ScopedClusterRight(*right));
@@ -136,6 +137,9 @@ pub(super) fn collisions(rules: &[ClaimRule]) -> Vec<String> {
             ));
         }
     }
+    // One text can give two templates.
+    warnings.sort();
+    warnings.dedup();
     warnings
 }
 

@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::{
     grant::{Grant, Right},
-    scope::{Misspelling, SUBSCRIPTIONS, Scope},
+    scope::{Misspelling, SUBSCRIPTIONS, Scope, partial_segment_hint},
 };
 
 /// The claims that OAuth defines as space-separated lists.
@@ -41,7 +41,9 @@ impl Claims {
             };
             let before = grant.rights.len();
             for word in words {
-                grant.rights.extend(word.strip_prefix(prefix).and_then(permission));
+                grant
+                    .rights
+                    .extend(word.strip_prefix(prefix).map(permissions).unwrap_or_default());
                 if grant.hint.is_none() {
                     grant.hint = hint(word, prefix);
                 }
@@ -60,25 +62,25 @@ fn lookup<'a>(object: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     })
 }
 
-/// Parses `RIGHT` or `RIGHT:SCOPE`. Any other word, such as `openid`, is not a permission.
-#[must_use]
-pub fn permission(word: &str) -> Option<(Right, Option<Scope>)> {
-    match word.split_once(':') {
-        None => Some((Right::named(word)?, None)),
-        Some((right, on)) => {
-            let scope = Scope::parse(on).ok()?;
-            // `operate:chat` must not grant the whole cluster.
-            let right = Right::named(right).filter(|right| right.applies_in(&scope.bucket))?;
-            Some((right, Some(scope)))
-        }
-    }
+/// Parses `RIGHT` or `RIGHT:SCOPE`. Any other word, such as `openid`, grants nothing.
+pub(super) fn permissions(word: &str) -> Vec<(Right, Option<Scope>)> {
+    let Some((right, on)) = word.split_once(':') else {
+        return Vec::from_iter(Right::named(word).map(|right| (right, None)));
+    };
+    let (Some(right), Ok(scopes)) = (Right::named(right), Scope::parse(on)) else {
+        return Vec::new();
+    };
+    // `operate:chat` must not grant the whole cluster.
+    let applicable = scopes.into_iter().filter(|scope| right.applies_in(&scope.bucket));
+    applicable.map(|scope| (right, Some(scope))).collect()
 }
 
 /// Explains a word that looks like a permission, but does not grant what it seems to.
 #[must_use]
 pub fn hint(word: &str, prefix: &str) -> Option<String> {
     let Some(unprefixed) = word.strip_prefix(prefix) else {
-        return permission(word).map(|_| format!("the scope {word:?} is ignored: it lacks the prefix {prefix:?}"));
+        let is_permission = !permissions(word).is_empty();
+        return is_permission.then(|| format!("the scope {word:?} is ignored: it lacks the prefix {prefix:?}"));
     };
     let (rights, on) = unprefixed.split_once(':').unwrap_or((unprefixed, ""));
     if rights.contains(',') && rights.split(',').all(|right| Right::named(right).is_some()) {
@@ -87,11 +89,14 @@ pub fn hint(word: &str, prefix: &str) -> Option<String> {
         ));
     }
     let right = Right::named(rights).filter(|right| right.is_scoped())?;
-    if right == Right::Subscribe && permission(unprefixed).is_none() {
+    if right == Right::Subscribe && permissions(unprefixed).is_empty() {
         return Some(format!(
             "the scope {word:?} is ignored: limit it to a prefix of subscription ids, as in \
-             {prefix}{rights}:{SUBSCRIPTIONS}/chat-"
+             {prefix}{rights}:{SUBSCRIPTIONS}/chat-*"
         ));
+    }
+    if let Some(hint) = partial_segment_hint(on) {
+        return Some(format!("the scope {hint}"));
     }
     let all = format!("write {prefix}{rights}");
     let remedy = Misspelling::of(on)?.remedy(&all, |on| format!("{prefix}{rights}:{on}"), " ");

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     fn grant(rights: &[(Right, &str)]) -> Grant {
-        let scope = |text: &str| (!text.is_empty()).then(|| Scope::parse(text).expect("a scope"));
+        let scope = |text: &str| (!text.is_empty()).then(|| Scope::parse(text).expect("a scope").remove(0));
         Grant {
             rights: rights.iter().map(|(right, on)| (*right, scope(on))).collect(),
             ..Grant::default()

@@ -34,7 +34,7 @@ use net::rt::{self, Mutex};
 use node_model::stream::{StreamName, subscription::Owner};
 use tokio::sync::Notify;
 
-pub use claims::{hint as scope_hint, permission};
+pub use claims::hint as scope_hint;
 pub use grant::{Grant, MissingPermission, Right, UnknownRight};
 pub use jwt::{JwtError, JwtOptions, KeyError, KeySetError, Secret, SecretError, SigningError, SigningKey};
 use jwt::{KeySet, Verified};
@@ -394,7 +394,7 @@ impl Access {
     pub fn warnings(&self) -> Vec<String> {
         let state = self.state();
         let rules = &state.rules;
-        let mut warnings = self.jwt.as_ref().map(JwtOptions::warnings).unwrap_or_default();
+        let mut warnings = Vec::from_iter(self.jwt.as_ref().and_then(JwtOptions::warning));
         warnings.extend(state.keys.as_deref().and_then(KeySet::warning));
         warnings.extend(rules.warnings.iter().map(|warning| format!("access.rules: {warning}")));
         if self.jwt.is_none() && !rules.claim_rules.is_empty() {

@@ -27,7 +27,7 @@ use super::{
     limits::{Account, Limits},
     policy::{self, Policy},
     rules_error::{EntryError, RulesError},
-    scope::{Misspelling, Scope, ScopeError, Target},
+    scope::{Misspelling, Scope, ScopeError, Target, partial_segment_hint},
     token::{Digest, Revoked},
 };
 use crate::config::{parse_size, parse_timestamp};
@@ -221,10 +221,11 @@ impl Rules {
     fn add(&mut self, account: Account, limits: Limits, on: &Value, rights: &[String]) -> Result<Grant, EntryError> {
         let texts = scope_texts(on)?;
         let scopes = texts.as_deref().map(parse_scopes).transpose()?;
-        // Wildcards stay literal: interpreting them would widen existing tokens, and rejecting them would stop an upgraded node.
+        // These are valid names, and grant less than was meant, so they are no error.
         let misspelled = texts.iter().flatten().find_map(|text| {
-            let remedy = Misspelling::of(text)?.remedy_in_file();
-            Some(format!("{text:?} is matched literally; {remedy}"))
+            let remedy = Misspelling::of(text).map(|misspelling| misspelling.remedy_in_file());
+            let literal = remedy.map(|remedy| format!("{text:?} is matched literally; {remedy}"));
+            literal.or_else(|| partial_segment_hint(text))
         });
         if let Some(hint) = &misspelled {
             self.warnings.push(match &account {
@@ -293,8 +294,8 @@ impl NewToken<'_> {
 }
 
 fn parse_scopes(texts: &[&str]) -> Result<Vec<Scope>, ScopeError> {
-    let scopes: Result<_, _> = texts.iter().map(|text| Scope::parse(text)).collect();
-    scopes.map(Scope::disjoint)
+    let scopes: Result<Vec<_>, _> = texts.iter().map(|text| Scope::parse(text)).collect();
+    Ok(Scope::disjoint(scopes?.concat()))
 }
 
 /// Each right on each scope that applies to it.
@@ -392,7 +393,7 @@ mod tests {
         );
         assert_eq!(
             grant.rights[1],
-            (Right::Delete, Some(Scope::parse(&on[0]).expect("a scope")))
+            (Right::Delete, Some(Scope::parse(&on[0]).expect("a scope").remove(0)))
         );
     }
 

@@ -7,11 +7,14 @@ use node_model::stream::{BadName, StreamName};
 /// Marks an exact name. It comes first, where no part of a stream name that an application appends can supply or remove it.
 pub(super) const EXACT: char = '=';
 
+/// Ends a prefix that also covers longer path segments.
+pub(super) const PARTIAL: char = '*';
+
 /// Takes the place of the bucket in the scope of subscriptions. No client can name a stream in it.
 pub(super) const SUBSCRIPTIONS: &str = "__ds";
 
-/// A bucket (`chat`), the streams in it whose names start with a prefix (`chat/room-1/`), or one stream (`=inbox/ann`). Likewise the
-/// subscriptions whose ids start with a prefix (`__ds/chat-`), or one subscription (`=__ds/mailer`).
+/// A bucket (`chat`), the streams in it whose names start with a prefix (`chat/room-1/`, `chat/room-*`), or one stream
+/// (`=inbox/ann`). Likewise the subscriptions whose ids start with a prefix (`__ds/chat-*`), or one subscription (`=__ds/mailer`).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Scope {
     pub bucket: String,
@@ -42,46 +45,47 @@ pub enum ScopeError {
 }
 
 impl Scope {
-    /// Parses a scope. Apart from a leading `=`, every character is literal.
+    /// Parses the text of a scope. Apart from a leading `=` and a trailing `*`, every character is literal.
+    ///
+    /// A text ends at a path segment, so `users/1` gives two scopes: `=users/1` and `users/1/`.
     ///
     /// # Errors
     /// If the bucket or the exact name is invalid.
-    pub fn parse(text: &str) -> Result<Self, ScopeError> {
-        if let Some(scope) = Self::of_subscriptions(text) {
-            return Ok(scope);
-        }
+    pub fn parse(text: &str) -> Result<Vec<Self>, ScopeError> {
         if let Some(path) = text.strip_prefix(EXACT) {
-            let stream = StreamName::flat(path).map_err(|error| ScopeError::Stream {
+            return Ok(vec![Self::parse_exact(path).map_err(|error| ScopeError::Stream {
                 text: text.to_owned(),
                 error,
-            })?;
-            return Ok(Self {
-                bucket: stream.bucket().to_owned(),
-                prefix: stream.name().to_owned(),
-                exact: true,
-            });
+            })?]);
         }
-        let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
-        let is_name = StreamName::flat(&format!("{bucket}/x")).is_ok() && !prefix.chars().any(char::is_control);
-        if !is_name {
+        let (bucket, rest) = text.split_once('/').unwrap_or((text, ""));
+        let is_bucket = bucket == SUBSCRIPTIONS || StreamName::flat(&format!("{bucket}/x")).is_ok();
+        if !is_bucket || rest.chars().any(char::is_control) {
             return Err(ScopeError::Prefix { text: text.to_owned() });
         }
-        Ok(Self {
-            bucket: bucket.to_owned(),
-            prefix: prefix.to_owned(),
-            exact: false,
-        })
-    }
-
-    fn of_subscriptions(text: &str) -> Option<Self> {
-        let path = text.strip_prefix(EXACT).unwrap_or(text);
-        let exact = path.len() < text.len();
-        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-        let is_valid = !(prefix.chars().any(char::is_control) || exact && prefix.is_empty());
-        (bucket == SUBSCRIPTIONS && is_valid).then(|| Self {
+        let scope = |prefix: &str, exact| Self {
             bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
             exact,
+        };
+        Ok(match rest.strip_suffix(PARTIAL) {
+            Some(prefix) => vec![scope(prefix, false)],
+            None if is_whole_segments(rest) => vec![scope(rest, false)],
+            None => vec![scope(rest, true), scope(&format!("{rest}/"), false)],
+        })
+    }
+
+    fn parse_exact(path: &str) -> Result<Self, BadName> {
+        let stream = match path.split_once('/') {
+            Some((SUBSCRIPTIONS, id)) if !id.is_empty() && !id.chars().any(char::is_control) => {
+                StreamName::reserved(id)
+            }
+            _ => StreamName::flat(path)?,
+        };
+        Ok(Self {
+            bucket: stream.bucket().to_owned(),
+            prefix: stream.name().to_owned(),
+            exact: true,
         })
     }
 
@@ -89,12 +93,6 @@ impl Scope {
     #[must_use]
     pub fn is_on_subscriptions(&self) -> bool {
         self.bucket == SUBSCRIPTIONS
-    }
-
-    /// Whether it is a prefix that ends inside a path segment, so that `inbox/ann` also covers `inbox/anna`.
-    #[must_use]
-    pub fn ends_inside_segment(&self) -> bool {
-        !self.exact && !self.is_on_subscriptions() && !self.prefix.is_empty() && !self.prefix.ends_with('/')
     }
 
     /// Removes the scopes that another one contains, so that no stream is in two of them.
@@ -126,6 +124,11 @@ impl Scope {
             Target::Streams { bucket, prefix }
         }
     }
+}
+
+/// Whether a prefix of names covers no segment in part.
+fn is_whole_segments(prefix: &str) -> bool {
+    prefix.is_empty() || prefix.ends_with('/')
 }
 
 impl fmt::Display for Scope {
@@ -184,9 +187,16 @@ impl fmt::Display for Target<'_> {
             Self::Any | Self::All => Ok(()),
             Self::Stream { bucket, name } => write!(f, "{EXACT}{bucket}/{name}"),
             Self::Streams { bucket, prefix: "" } => f.write_str(bucket),
-            Self::Streams { bucket, prefix } => write!(f, "{bucket}/{prefix}"),
+            Self::Streams { bucket, prefix } if is_whole_segments(prefix) => write!(f, "{bucket}/{prefix}"),
+            Self::Streams { bucket, prefix } => write!(f, "{bucket}/{prefix}{PARTIAL}"),
         }
     }
+}
+
+/// Explains a scope such as `chat/room-`, which is valid, but was probably meant to cover `chat/room-1`.
+pub(super) fn partial_segment_hint(text: &str) -> Option<String> {
+    let is_partial = !text.starts_with(EXACT) && text.contains('/') && text.ends_with(['-', '_', ':', '.']);
+    is_partial.then(|| format!("{text:?} ends at a path segment; to cover longer names, write \"{text}{PARTIAL}\""))
 }
 
 /// Syntax from other systems in a scope. These are valid stream names, so [`Scope::parse`] takes them literally.
@@ -194,7 +204,7 @@ impl fmt::Display for Target<'_> {
 pub enum Misspelling {
     /// `*` or `all`, meant as all streams.
     All,
-    /// A trailing wildcard, with the prefix that was meant.
+    /// A trailing wildcard after `=`, or a double one, with the scope that was meant.
     Prefix(String),
     /// A wildcard that no scope can express.
     Wildcard,
@@ -228,11 +238,11 @@ impl Misspelling {
             return None;
         }
         let prefix = text.trim_start_matches(EXACT).trim_end_matches('*');
-        Some(if prefix.contains('/') && !prefix.contains('*') {
-            Self::Prefix(prefix.to_owned())
-        } else {
-            Self::Wildcard
-        })
+        if !prefix.contains('/') || prefix.contains('*') {
+            return Some(Self::Wildcard);
+        }
+        let meant = format!("{prefix}{PARTIAL}");
+        (meant != text).then_some(Self::Prefix(meant))
     }
 
     /// The correct spelling. `all` says how to name all streams in this context, and `item` formats one scope of a list.
@@ -240,11 +250,11 @@ impl Misspelling {
     pub fn remedy(&self, all: &str, item: impl Fn(&str) -> String, separator: &str) -> String {
         match self {
             Self::All => format!("for all streams, {all}; for a bucket named all, write {}", item("all/")),
-            Self::Prefix(prefix) => format!("a prefix needs no wildcard: write {}", item(prefix)),
+            Self::Prefix(prefix) => format!("for a prefix, write {}", item(prefix)),
             Self::Wildcard => format!(
-                "wildcards are not supported: write a bucket ({}) or a prefix ({})",
+                "a wildcard can only end a prefix in a bucket: write a bucket ({}) or a prefix ({})",
                 item("chat"),
-                item("chat/room-1/")
+                item("chat/room-*")
             ),
             Self::List(items) => {
                 let items: Vec<String> = items.iter().map(|text| item(text)).collect();
@@ -265,14 +275,50 @@ mod tests {
     use super::*;
 
     fn scope(text: &str) -> Scope {
-        Scope::parse(text).expect(text)
+        let [scope] = Scope::parse(text).expect(text).try_into().expect(text);
+        scope
+    }
+
+    #[test]
+    fn a_scope_ends_at_a_segment_unless_it_ends_in_a_wildcard() {
+        let names = ["1", "1/notes", "12", "12/notes", "1*"];
+        let table = [
+            ("users/1", [true, true, false, false, false]),
+            ("users/1/", [false, true, false, false, false]),
+            ("users/1/*", [false, true, false, false, false]),
+            ("users/1*", [true; 5]),
+            ("users/*", [true; 5]),
+            ("users/1*/", [false; 5]),
+            ("=users/1*", [false, false, false, false, true]),
+            ("user*", [false; 5]),
+        ];
+        for (text, expected) in table {
+            let scopes = Scope::parse(text).expect(text);
+            let covers = |target| scopes.iter().any(|scope| scope.covers(target));
+            assert_eq!(
+                names.map(|name| covers(Target::Stream { bucket: "users", name })),
+                expected,
+                "{text}"
+            );
+            // A listing with this prefix includes `users/12`.
+            let (bucket, prefix) = ("users", "1");
+            assert_eq!(covers(Target::Streams { bucket, prefix }), expected[2], "{text}");
+        }
+    }
+
+    #[test]
+    fn a_scope_that_ends_in_a_separator_gets_a_hint() {
+        assert!(partial_segment_hint("chat/room-").is_some_and(|hint| hint.ends_with("\"chat/room-*\"")));
+        for text in ["chat/room", "chat/room-*", "chat/room-/", "=chat/room-", "chat-"] {
+            assert_eq!(partial_segment_hint(text), None, "{text}");
+        }
     }
 
     #[test]
     fn contained_scopes_are_removed() {
         let scopes = |texts: &str| texts.split(' ').map(scope).collect::<Vec<_>>();
-        let given = scopes("logs/a chat/ab logs chat/b chat/a chat/ac chat2/a =chat/a =in/a =in/ab =in/a in/a/");
-        let expected = scopes("chat/a chat/b chat2/a =in/a in/a/ =in/ab logs");
+        let given = scopes("logs/a* chat/ab* logs chat/b* chat/a* chat/ac* chat2/a* =chat/a =in/a =in/ab =in/a in/a/");
+        let expected = scopes("chat/a* chat/b* chat2/a* =in/a in/a/ =in/ab logs");
         assert_eq!(Scope::disjoint(given), expected);
     }
 
@@ -310,14 +356,18 @@ mod tests {
         let table = [
             ("__ds", "mailer", true),
             ("__ds/", "mailer", true),
-            ("__ds/mail", "mailer", true),
-            ("__ds/mail", "email", false),
+            ("__ds/mail*", "mailer", true),
+            ("__ds/mail*", "email", false),
+            ("__ds/mail", "mailer", false),
+            ("__ds/mailer", "mailer", true),
             ("=__ds/mailer", "mailer", true),
             ("=__ds/mail", "mailer", false),
             ("mailer", "mailer", false),
         ];
         for (text, id, expected) in table {
-            assert_eq!(scope(text).covers(Target::subscription(id)), expected, "{text} {id}");
+            let scopes = Scope::parse(text).expect(text);
+            let covers = scopes.iter().any(|scope| scope.covers(Target::subscription(id)));
+            assert_eq!(covers, expected, "{text} {id}");
         }
     }
 
@@ -326,9 +376,10 @@ mod tests {
         let prefix = |text: &str| Some(Misspelling::Prefix(text.to_owned()));
         let list = Some(Misspelling::List(vec!["chat".to_owned(), "logs".to_owned()]));
         let table = [
-            ("chat/*", prefix("chat/")),
-            ("chat/**", prefix("chat/")),
-            ("=chat/room-*", prefix("chat/room-")),
+            ("chat/*", None),
+            ("chat/room-*", None),
+            ("chat/**", prefix("chat/*")),
+            ("=chat/room-*", prefix("chat/room-*")),
             ("*", Some(Misspelling::All)),
             ("*/*", Some(Misspelling::All)),
             ("ALL", Some(Misspelling::All)),

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{
     claims::Claims,
     rules_error::TemplateError,
-    scope::{EXACT, Misspelling, SUBSCRIPTIONS, Scope},
+    scope::{EXACT, Misspelling, PARTIAL, SUBSCRIPTIONS, Scope},
 };
 
 /// A path segment: literal text, and optionally a claim with the text after it.
@@ -54,9 +54,24 @@ enum ClaimDefect {
 const DEFAULT_BUCKET: &str = "_default";
 
 impl Template {
-    pub(super) fn parse(text: &str) -> Result<Self, TemplateError> {
-        let path = text.strip_prefix(EXACT).unwrap_or(text);
-        let exact = path.len() < text.len();
+    /// Like [`Scope::parse`], it gives two templates for a text that ends in a whole segment.
+    pub(super) fn parse(text: &str) -> Result<Vec<Self>, TemplateError> {
+        let template = |path: &str, exact| Self::of_path(text, path, exact);
+        if let Some(path) = text.strip_prefix(EXACT) {
+            return Ok(vec![template(path, true)?]);
+        }
+        let segments = split(text)?;
+        let ends_in_claim = segments.last().is_some_and(|last| last.claim.is_some());
+        match text.strip_suffix(PARTIAL) {
+            Some(prefix) if ends_in_claim => Err(TemplateError::OpenPrefix(prefix.to_owned())),
+            Some(prefix) => Ok(vec![template(prefix, false)?]),
+            None if segments.len() == 1 || text.ends_with('/') => Ok(vec![template(text, false)?]),
+            None => Ok(vec![template(text, true)?, template(&format!("{text}/"), false)?]),
+        }
+    }
+
+    /// One stream, or all whose names begin with `path`. `text` is how the rule has it.
+    fn of_path(text: &str, path: &str, exact: bool) -> Result<Self, TemplateError> {
         let mut segments = split(path)?;
 
         let mut sample: Vec<String> = segments.iter().map(|segment| segment.with("x")).collect();
@@ -78,11 +93,12 @@ impl Template {
         match (exact, segments.as_slice()) {
             (true, [_]) => segments.insert(0, Segment::literal(DEFAULT_BUCKET)),
             (false, [_]) => segments.push(Segment::default()),
-            (false, [.., last]) if last.claim.is_some() => {
-                return Err(TemplateError::OpenPrefix(text.to_owned()));
-            }
             _ => {}
         }
+        debug_assert!(
+            exact || segments.last().is_some_and(|last| last.claim.is_none()),
+            "a prefix that ends in a claim would cover longer values"
+        );
         let text = text.to_owned();
         Ok(Self { text, exact, segments })
     }

@@ -5,6 +5,13 @@ use std::time::Duration;
 
 use super::{ColdBackend, Config, setting::Class, settings::SETTINGS, unit::parse_duration};
 
+/// The shared setting that tells the mode of a node: `true` if it is protected, `false` if it is open, and absent if it
+/// is local.
+pub const ACCESS_REQUIRED: &str = "access.required";
+
+/// A shared key that is `true` if a node has `cluster.secret` or `cluster.ca`.
+pub const AUTHENTICATES_PEERS: &str = "cluster.authenticates_peers";
+
 impl Config {
     /// The settings that are compared between the nodes of a cluster, as written in the file. Secrets are never sent.
     #[must_use]
@@ -26,6 +33,12 @@ impl Config {
                 Some(_) => shared.insert("cold.backup_retention.is_set".into(), "true".into()),
                 None => shared.insert("cold.backup_retention".into(), "\"0s\"".into()),
             };
+        }
+        if self.access.has_rules() {
+            shared.insert(ACCESS_REQUIRED.into(), "true".into());
+        }
+        if self.authenticates_peers() {
+            shared.insert(AUTHENTICATES_PEERS.into(), "true".into());
         }
         shared
     }

@@ -27,6 +27,8 @@ pub(super) struct Draft {
     pub(super) locations: BTreeMap<&'static str, Location>,
     /// The name by which the file gives each setting: its own, or Ursula's.
     names: BTreeMap<&'static str, String>,
+    /// Whether the file has a setting by Ursula's name.
+    pub(super) is_of_ursula: bool,
     /// The nodes that a file of Ursula lists.
     pub(super) peers: Option<(Location, Vec<Peer>)>,
 }

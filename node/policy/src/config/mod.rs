@@ -11,6 +11,7 @@
 //! | `class` | comparison of settings between the nodes of a cluster |
 //! | `draft`, `suggest` | reading the sources; the nearest name for a wrong one |
 //! | `validate` | rules between settings |
+//! | `exposure` | whether a node is protected, local or open, and the rules that follow from it |
 //! | `addresses` | addresses as people write them, and those that cannot work together |
 //! | `roots` | the URL prefixes that `http.stream_roots` may list |
 //! | `ursula`, `translate` | settings of Ursula's configuration files |
@@ -19,6 +20,7 @@ mod addresses;
 mod choices;
 mod class;
 mod draft;
+mod exposure;
 mod format;
 #[cfg(test)]
 mod page;
@@ -42,7 +44,8 @@ pub use choices::{
     CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
     ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
 };
-pub use class::{is_conflict, shared_duration};
+pub use class::{ACCESS_REQUIRED, AUTHENTICATES_PEERS, is_conflict, shared_duration};
+pub use exposure::{AccessMode, HOW_TO_OPEN, is_loopback_host};
 pub use problem::{ConfigProblem, Location};
 pub use setting::SECRET_FILE_PREFIX;
 pub use settings::{
@@ -166,11 +169,6 @@ pub struct Refused {
 }
 
 impl Config {
-    /// Whether clients must prove who they are, by a token or a certificate.
-    pub fn authenticates_clients(&self) -> bool {
-        self.access.has_rules() || self.tls.client_ca.is_some()
-    }
-
     /// Reads a configuration from a file (`None` if there is none), variables and flags. Variables without the prefix `HOLDFAST_` are
     /// ignored, except for a warning about those of Ursula ([`URSULA_PREFIXES`]).
     ///
@@ -299,14 +297,6 @@ impl Raft {
     #[must_use]
     pub fn log_format_max(&self) -> u8 {
         u8::try_from(self.log_format).unwrap_or(LOG_FORMAT)
-    }
-}
-
-impl Access {
-    /// Whether there are any rules.
-    #[must_use]
-    pub fn has_rules(&self) -> bool {
-        self.rules.is_some() || self.jwt_keys.is_some() || self.jwt_secret.is_some()
     }
 }
 

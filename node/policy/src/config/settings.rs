@@ -82,7 +82,8 @@ settings! {
     server: Server {
         /// Node number, unique in the cluster. The number of a removed node can be reused with an empty data directory.
         node_id: NodeId = NodeId(1), Number(1..=NODE_ID_MAX), Local;
-        /// Address and port for clients, peers and operators. The default accepts only local connections.
+        /// Address and port for clients, peers and operators. Unless it is a loopback address, it requires access rules or
+        /// `access.required = false`.
         listen: String = "127.0.0.1:4437".to_owned(), Text, Local;
         /// Host and port advertised to peers. Required with `cluster.routes`, unless peers can connect to `server.listen` as it is.
         advertise: Option<String> = None, Optional(Text), Local;
@@ -132,7 +133,7 @@ settings! {
         /// use mutual TLS, and each presents its `tls.certificate`.
         ca: Option<String> = None, Optional(Text), Local;
         /// Alternative to `cluster.ca`: a secret of at least 32 characters, such as "$CLUSTER_SECRET". It
-        /// encrypts and authenticates peer connections without certificates.
+        /// encrypts and authenticates peer connections without certificates. A cluster with access control needs one of the two.
         secret: Option<String> = None, Optional(Secret), Same;
         /// A second secret that peers may use during a rotation.
         previous_secret: Option<String> = None, Optional(Secret), Local;
@@ -158,21 +159,20 @@ settings! {
             OneOf(&[("refuse", PlainConnections::Refuse), ("accept", PlainConnections::Accept)]), Local;
     }
 
-    /// Access control. It is disabled unless `access.rules`, `access.jwt_keys` or `access.jwt_secret` is set.
+    /// Access control. A node is protected if `access.rules`, `access.jwt_keys` or `access.jwt_secret` is set.
     access: Access {
         /// TOML file with tokens and limits, the same on every node. `holdfast token create` adds tokens to it. It is reloaded
         /// when it changes.
         rules: Option<String> = None, Optional(Text), Local;
-        /// If true, the node does not start without access control. The data directory records this until the setting
-        /// is false. New nodes must also have the setting.
+        /// With false, a node without rules is open: it serves every client, also data that was protected. By default such a
+        /// node serves only its own machine, and with true it does not start.
         required: Option<bool> = None, Optional(Boolean), Rolling;
-        /// Public keys that verify JSON Web Tokens: a file or URL with a JWKS or PEM public keys. A URL is fetched again
-        /// periodically, and when a token has an unknown key.
+        /// Public keys that verify JSON Web Tokens: a file or an `https://` URL with a JWKS or PEM public keys. A URL is
+        /// fetched again periodically, and when a token has an unknown key.
         jwt_keys: Option<String> = None, Optional(Text), Local;
-        /// Required value of the claim `iss`. Always set it.
+        /// Expected value of the claim `iss`. Required with `access.jwt_keys` or `access.jwt_secret`.
         jwt_issuer: Option<String> = None, Optional(Text), Rolling;
-        /// Required value of the audience claim. Always set it: otherwise tokens that the issuer made for other services are
-        /// accepted.
+        /// Expected value of the audience claim. Required with `access.jwt_keys` or `access.jwt_secret`.
         jwt_audience: Option<String> = None, Optional(Text), Rolling;
         /// Tolerated clock skew between the issuer and this node.
         jwt_leeway: Duration = mins(1), Time(Duration::ZERO..=mins(10)), Local;
@@ -281,11 +281,11 @@ settings! {
         /// How long a producer must be idle before a stream with 65,536 producers may evict it for a new one. An append that is
         /// retried after that may be stored twice.
         producer_idle: Duration = days(7), Time(secs(1)..=days(365)), Rolling;
-        /// `Cache-Control` scope of catch-up responses: "public" allows shared caches, "private" only the client's cache. Responses to
-        /// requests with a token are always private.
-        cache: CacheScope = CacheScope::Public, OneOf(&[("public", CacheScope::Public), ("private", CacheScope::Private)]), Local;
+        /// Which caches may store reads. With "private", only the client's own does, and it revalidates each use. With "public",
+        /// any cache may serve a read for a minute, also of a deleted stream. Responses to requests with a token are always private.
+        cache: CacheScope = CacheScope::Private, OneOf(&[("public", CacheScope::Public), ("private", CacheScope::Private)]), Local;
         /// Allowed CORS origins: "*" for all, or a list such as "https://example.org", compared literally. An empty list disables
-        /// cross-origin access.
+        /// cross-origin access. On a local node, "*" stands for the pages of its own machine.
         cors_origin: Vec<String> = vec!["*".to_owned()], List, Local;
     }
 

@@ -4,7 +4,7 @@ use node_model::ids::NodeId;
 use toml::de::DeValue;
 
 use super::{
-    S3Addressing,
+    AccessMode, HOW_TO_OPEN, S3Addressing,
     draft::Draft,
     format::Input,
     problem::Location,
@@ -24,6 +24,7 @@ impl Draft {
         meaning: Meaning,
         value: &DeValue<'_>,
     ) {
+        self.is_of_ursula = true;
         match meaning {
             Meaning::Setting(setting) => {
                 self.warn(
@@ -61,6 +62,12 @@ impl Draft {
         }
         if let Some((location, peers)) = self.peers.take() {
             self.join_peers(location, peers);
+        }
+        if self.is_of_ursula && self.config.access.mode() == AccessMode::Local {
+            let message = format!(
+                "unlike Ursula, a node without access rules serves only its own machine: to serve every client, set {HOW_TO_OPEN}"
+            );
+            self.warn(Location::Nowhere, "", message);
         }
     }
 

@@ -6,7 +6,7 @@ use node_model::ids::NodeId;
 use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::{
-    Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS, roots,
+    Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS, exposure, roots,
     settings::SETTINGS,
     unit::{KIB, show_size, show_time},
 };
@@ -44,7 +44,7 @@ pub(super) fn violations(config: &Config) -> Vec<(&'static str, String)> {
     }
     placement(config, &mut found);
     encryption(config, &mut found);
-    access(config, &mut found);
+    found.0.extend(exposure::violations(config));
     elections(config, &mut found);
     sizes(config, &mut found);
     cold_storage(config, &mut found);
@@ -209,29 +209,6 @@ fn encryption(config: &Config, found: &mut Violations) {
             "tls.certificate",
             "required with cluster.ca, because peers use mutual TLS",
         );
-    }
-}
-
-fn access(config: &Config, found: &mut Violations) {
-    let access = &config.access;
-    if access.jwt_previous_secret.is_some() && access.jwt_secret.is_none() {
-        found.add("access.jwt_secret", "required with access.jwt_previous_secret");
-    }
-    if access.required == Some(true) && !access.has_rules() {
-        let message = "access control is not configured: set access.rules, access.jwt_keys or access.jwt_secret";
-        found.add("access.required", message);
-    }
-    for (key, value) in [
-        ("access.jwt_issuer", &access.jwt_issuer),
-        ("access.jwt_audience", &access.jwt_audience),
-        ("access.jwt_scope_prefix", &access.jwt_scope_prefix),
-    ] {
-        if value.is_some() && access.jwt_keys.is_none() && access.jwt_secret.is_none() {
-            found.add(
-                key,
-                "has no effect without access.jwt_keys or access.jwt_secret: set one of them",
-            );
-        }
     }
 }
 

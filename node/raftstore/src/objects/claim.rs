@@ -22,5 +22,7 @@ pub struct Owner {
 pub(crate) struct OwnershipClaim {
     pub(super) generation: u64,
     pub(super) owner: Owner,
+    /// Whether the node has access rules; see `protection`.
+    pub(super) is_protected: bool,
     pub(super) claimed: OnceCell<()>,
 }

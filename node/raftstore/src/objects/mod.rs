@@ -22,6 +22,7 @@
 //! | `requests`, `request_state` | requests to back up, or to delete garbage, ahead of schedule |
 //! | `discovery` | the clusters in a store that other programs may share |
 //! | `owner`, `claim` | which cluster the objects belong to |
+//! | `protection` | the record that they hold protected data |
 //! | `marks` | objects by which nodes recognise that they use the same store |
 //!
 //! An object is put under a name that no other node can choose (cluster, group, term, sequence), then a
@@ -47,6 +48,7 @@ mod names;
 mod object;
 mod owner;
 mod packing;
+mod protection;
 mod refetch;
 mod request_state;
 mod requests;

@@ -94,6 +94,7 @@ impl Store {
         self.ownership_claim = Some(OwnershipClaim {
             generation,
             owner,
+            is_protected: false,
             claimed,
         });
         self
@@ -108,6 +109,7 @@ impl Store {
             Some(OwnershipClaim {
                 generation,
                 owner,
+                is_protected,
                 claimed,
             }),
             Some(cluster),
@@ -118,8 +120,12 @@ impl Store {
         let claiming = claimed.get_or_try_init(|| async {
             match self.owner(cluster).await? {
                 // If the name is taken, another node has claimed it.
-                None => self.claim_generation(cluster, *generation, owner).await.map(drop),
-                Some((stored, _)) => self.check_not_earlier(stored),
+                None => self.claim_generation(cluster, *generation, owner).await.map(drop)?,
+                Some((stored, _)) => self.check_not_earlier(stored)?,
+            }
+            match is_protected {
+                true => self.protect(cluster).await,
+                false => Ok(()),
             }
         });
         match rt::timeout_at(until, claiming).await {

@@ -6,7 +6,7 @@ use std::{
     io,
 };
 
-use node::{copy_api::RevokedTokens, stream::StreamName};
+use node::stream::StreamName;
 use ring::digest::{SHA256, digest};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
     member::{MemberId, Part},
 };
 use crate::{
-    Item, StreamInfo, SubscriptionItem,
+    Item, Protection, StreamInfo, SubscriptionItem,
     text::{counted, printable},
 };
 
@@ -81,8 +81,8 @@ impl Previous {
         })
     }
 
-    pub(super) fn revoked_tokens(&self) -> Option<&RevokedTokens> {
-        self.archive.verified.manifest.revoked_tokens.as_ref()
+    pub(super) fn protection(&self) -> Protection {
+        self.archive.verified.protection()
     }
 
     fn entry(&self, name: &StreamName) -> Option<&Entry> {

@@ -8,7 +8,6 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use node::copy_api::RevokedTokens;
 
 use super::{
     damage::{OnDamage, UNPACK, is_damage},
@@ -21,7 +20,7 @@ use super::{
     verify::Verified,
 };
 use crate::{
-    BucketInfo, Failure, Item, Report, Selection, Source,
+    BucketInfo, Failure, Item, Protection, Report, Selection, Source,
     text::{counted, printable},
 };
 
@@ -139,8 +138,8 @@ impl Source for Archive {
         self.verified.load(*id).map(Some).map_err(Failure::local)
     }
 
-    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
-        Ok(self.verified.manifest.revoked_tokens.clone())
+    async fn protection(&self) -> Result<Protection, Failure> {
+        Ok(self.verified.protection())
     }
 
     fn buckets(&self) -> Result<Vec<BucketInfo>, Failure> {

@@ -24,6 +24,9 @@ pub(super) struct Manifest {
     pub(super) id: Option<String>,
     /// When the export began; `None` if the data may be older than the archive.
     pub(super) exported_ms: Option<u64>,
+    /// Whether its source had access rules.
+    #[serde(default, rename = "protected", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_protected: bool,
     /// Those of its source; `None` if they are unknown. Version 0.5.0 ignores them, whereas it would reject an item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) revoked_tokens: Option<RevokedTokens>,
@@ -34,6 +37,9 @@ pub(super) struct Manifest {
 pub(super) struct Record<T> {
     /// [`Manifest::id`].
     pub(super) archive: Option<String>,
+    /// [`Manifest::is_protected`], for a salvage that has lost the manifest.
+    #[serde(default, rename = "protected", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_protected: bool,
     #[serde(flatten)]
     pub(super) item: T,
 }

@@ -13,7 +13,7 @@ use super::{
     record::{self, Manifest, Record, StreamRecord, VERSION},
     stream::ArchivedStream,
 };
-use crate::{BucketInfo, Item, SubscriptionItem, turn::Turn};
+use crate::{BucketInfo, Item, Protection, SubscriptionItem, turn::Turn};
 
 /// An archive whose items have been checked.
 pub(super) struct Verified {
@@ -33,6 +33,8 @@ struct Label {
     archive: Option<String>,
     sha256: Option<String>,
     name: Option<String>,
+    #[serde(default)]
+    protected: bool,
 }
 
 /// Why an item is taken for intact.
@@ -86,6 +88,10 @@ impl Verified {
             let cause = format!("{} is wrong, but all items are intact", MemberId::CHECKSUMS);
             archive.index.damage.add(corrupt(cause))?;
         }
+        // All items agree, so one of them stands in for a manifest that is corrupt or lost.
+        if let Some(first) = archive.items.first() {
+            archive.manifest.is_protected |= parse::<Label>(&archive.index, *first)?.protected;
+        }
         Ok(archive)
     }
 
@@ -120,6 +126,13 @@ impl Verified {
     pub(super) fn name(&self, id: MemberId) -> io::Result<StreamName> {
         let name = parse::<Label>(&self.index, id)?.name.unwrap_or_default();
         StreamName::flat(&name).map_err(|_| corrupt(format_args!("invalid name in {id}")))
+    }
+
+    pub(super) fn protection(&self) -> Protection {
+        Protection {
+            is_protected: self.manifest.is_protected,
+            revoked: self.manifest.revoked_tokens.clone(),
+        }
     }
 
     /// The records of the intact streams.

@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use net::clock::{Clock, SystemClock};
-use node::{copy_api::RevokedTokens, stream::StreamName};
+use node::stream::StreamName;
 use ring::rand::{SystemRandom, generate};
 use serde::Serialize;
 
@@ -28,7 +28,9 @@ use super::{
 };
 use crate::{
     BucketInfo, Copied, Destination, Failure, Report, SnapshotInfo, SourceStream, StreamInfo, SubscriptionItem,
-    conflict, pieces::Pieces, revocations::REVOCATIONS,
+    conflict,
+    pieces::Pieces,
+    protection::{Protection, REVOCATIONS},
 };
 
 /// Stands for a file in the simulator. Clones share their content.
@@ -88,6 +90,8 @@ pub struct ArchiveWriter<'a> {
     tar: RefCell<TarWriter<Output>>,
     /// Until it is written, which waits for the revoked tokens.
     manifest: RefCell<Option<Manifest>>,
+    /// What the manifest says, once it is written.
+    is_protected: Cell<bool>,
     items: Cell<u32>,
     previous: Option<Previous>,
     report: &'a Report,
@@ -166,7 +170,7 @@ impl<'a> ArchiveWriter<'a> {
                 version: VERSION,
                 id: Some(id.clone()),
                 exported_ms,
-                revoked_tokens: None,
+                ..Manifest::default()
             };
             Ok(Self {
                 name: name.to_owned(),
@@ -174,6 +178,7 @@ impl<'a> ArchiveWriter<'a> {
                 scratch,
                 tar: RefCell::new(tar),
                 manifest: RefCell::new(Some(manifest)),
+                is_protected: Cell::new(false),
                 items: Cell::new(0),
                 previous: previous.map(Previous::new).transpose()?,
                 report,
@@ -201,7 +206,7 @@ impl<'a> ArchiveWriter<'a> {
 
     /// Completes the archive. A file is durable afterwards.
     pub fn finish(self) -> Result<(), Failure> {
-        self.begin(None).map_err(write_failed(&self.name))?;
+        self.begin(Protection::default()).map_err(write_failed(&self.name))?;
         let finished = self.tar.into_inner().finish().and_then(|output| match output {
             Output::File(file) => file.commit(),
             Output::Pipe(mut pipe) => pipe.flush(),
@@ -214,23 +219,41 @@ impl<'a> ArchiveWriter<'a> {
     }
 
     /// Writes the manifest, unless that is done. It is the first member, so that a truncated archive has it.
-    fn begin(&self, mut tokens: Option<RevokedTokens>) -> io::Result<()> {
+    fn begin(&self, source: Protection) -> io::Result<()> {
         let Some(mut manifest) = self.manifest.take() else {
             return Ok(());
         };
+        let previous = self.previous.as_ref().map(Previous::protection).unwrap_or_default();
+        manifest.is_protected = source.is_protected || previous.is_protected;
+        self.is_protected.set(manifest.is_protected);
+        if source.is_protected && source.revoked.is_none() {
+            self.report.omit(
+                REVOCATIONS,
+                "the source does not report them to this access token, or has lost them",
+            );
+        }
         // Revocations only grow, so even `--mirror` drops none. The earlier source may have known more names.
-        for (id, name) in self.previous.iter().filter_map(Previous::revoked_tokens).flatten() {
-            let known = tokens.get_or_insert_default().entry(id.clone()).or_default();
+        let mut tokens = source.revoked;
+        for (id, name) in previous.revoked.into_iter().flatten() {
+            let known = tokens.get_or_insert_default().entry(id).or_default();
             if known.is_empty() {
-                known.clone_from(name);
+                *known = name;
             }
         }
         manifest.revoked_tokens = tokens;
+        let fits = |content: &[u8]| content.len() as u64 <= Part::Manifest.bytes_max();
         let mut content = line(&manifest)?;
-        if content.len() as u64 > Part::Manifest.bytes_max() {
-            self.report.omit(REVOCATIONS, "there are too many for an archive");
-            manifest.revoked_tokens = None;
+        if !fits(&content) {
+            // The digests alone fit, up to the limit of a cluster.
+            manifest
+                .revoked_tokens
+                .iter_mut()
+                .flatten()
+                .for_each(|(_, name)| name.clear());
             content = line(&manifest)?;
+        }
+        if !fits(&content) {
+            return Err(io::Error::other("there are too many revoked tokens for one archive"));
         }
         let content = Extent::of_bytes(content);
         let checksum = sha256(&content)?;
@@ -243,7 +266,7 @@ impl<'a> ArchiveWriter<'a> {
             attachments.is_sorted_by_key(|(part, _)| *part),
             "the reader checks the seal in this order"
         );
-        self.begin(None)?;
+        self.begin(Protection::default())?;
         self.items.set(self.items.get() + 1);
         let (directory, mut tar) = (ItemId::new(self.items.get()), self.tar.borrow_mut());
         let checksums = attachments
@@ -252,6 +275,7 @@ impl<'a> ArchiveWriter<'a> {
             .collect::<io::Result<Vec<_>>>()?;
         let record = line(&Record {
             archive: Some(self.id.clone()),
+            is_protected: self.is_protected.get(),
             item,
         })?;
         let record = Extent::of_bytes(seal(&record, &checksums));
@@ -327,8 +351,8 @@ impl Destination for ArchiveWriter<'_> {
         true
     }
 
-    async fn revoked_tokens(&self, tokens: Option<RevokedTokens>) -> Result<(), Failure> {
-        self.begin(tokens).map_err(write_failed(&self.name))
+    async fn protect(&self, protection: Protection) -> Result<(), Failure> {
+        self.begin(protection).map_err(write_failed(&self.name))
     }
 
     async fn stream(&self, name: &StreamName, source: &mut dyn SourceStream) -> Result<Copied, Failure> {

@@ -1,11 +1,14 @@
 //! The intact streams of a corrupt data directory as the source of a transfer: `holdfast salvage`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use node::access::Rules;
 use node::backup::restore::{History, PastStream, Progress, RestoreError};
+use node::cluster::{protection, revocations_in};
 use node::replication::Salvaged;
 use node::stream::{Offset, StreamName};
+use storage::disk::Disk;
 
 use super::{Chosen, Moment, Undo};
 use crate::{Failure, Transfer, text::printable};
@@ -17,9 +20,10 @@ impl Undo {
     /// archive cannot drop a stream that it has begun.
     ///
     /// # Errors
-    /// If the streams cannot be listed.
+    /// If the streams cannot be listed, or the small files on `disk`, which is the directory, cannot be read.
     pub async fn salvage(
         salvaged: Salvaged,
+        disk: Arc<dyn Disk>,
         transfer: &Transfer,
         progress: &mut dyn Progress,
     ) -> Result<(Self, Vec<Failure>), Failure> {
@@ -56,7 +60,16 @@ impl Undo {
                  pending jobs"
             ));
         }
+        let is_protected = history.was_protected() || protection::is_protected(disk.clone()).await.map_err(corrupt)?;
+        // Each node has a copy, also if it has no replica of the register, or a corrupt one.
+        let copy = revocations_in(disk).await.map_err(corrupt)?;
+        let revoked = match history.revoked().await {
+            Ok(stored) => Some(&stored | &copy),
+            Err(_) => Some(copy).filter(|copy| !copy.is_empty()),
+        };
         let undo = Self {
+            is_protected,
+            revoked,
             history,
             moment: Moment::Latest,
             streams,

@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use bytes::Bytes;
 use node::backup::restore::PastStream;
-use node::copy_api::{AppendInfo, ProducerPage, RevokedTokens, StreamState};
+use node::copy_api::{AppendInfo, ProducerPage, StreamState};
 use node::stream::{Lifetime, Offset};
 
 use super::{Moment, Undo, some_of, unreadable};
 use crate::subscriptions::Position;
 use crate::turn::{LARGE, Turn};
 use crate::{
-    BucketInfo, Failure, Item, Limits, SnapshotInfo, Source, SourceStream, StreamInfo, SubscriptionItem, Transfer,
+    BucketInfo, Failure, Item, Limits, Protection, SnapshotInfo, Source, SourceStream, StreamInfo, SubscriptionItem,
+    Transfer,
 };
 
 /// The items of an [`Undo`].
@@ -122,13 +123,15 @@ impl<'a> Source for BackupSource<'a> {
         Ok(self.buckets.clone())
     }
 
-    async fn revoked_tokens(&self) -> Result<Option<RevokedTokens>, Failure> {
-        if self.undo.is_for_owner {
-            return Ok(Some(RevokedTokens::new()));
+    async fn protection(&self) -> Result<Protection, Failure> {
+        let undo = self.undo;
+        if undo.is_for_owner {
+            return Ok(Protection::unchanged());
         }
-        // A corrupt register must not keep intact streams from being saved. The destination says that it is unknown.
-        let revoked = self.undo.history.revoked().await.ok();
-        Ok(revoked.map(|revoked| self.undo.rules.names_of(&revoked)))
+        Ok(Protection {
+            is_protected: undo.is_protected,
+            revoked: undo.revoked.as_ref().map(|revoked| undo.rules.names_of(revoked)),
+        })
     }
 
     fn is_backup(&self) -> bool {

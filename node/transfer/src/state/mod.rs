@@ -60,6 +60,8 @@ pub enum Effect {
     Restarted,
     /// It stays as it was just before the operation: in the latest backup, or in the destination cluster.
     CarriedForward,
+    /// The union of the source's and the destination's.
+    Merged,
     /// It is absent afterwards.
     Dropped,
 }
@@ -72,6 +74,7 @@ impl Effect {
             Self::Kept => "kept",
             Self::Restarted => "restarted",
             Self::CarriedForward => "carried forward",
+            Self::Merged => "merged",
             Self::Dropped => "dropped",
         }
     }
@@ -92,7 +95,7 @@ macro_rules! table {
             /// One cell of the table.
             #[must_use]
             pub fn effect(self, operation: Operation) -> Effect {
-                use Effect::{CarriedForward as C, Dropped as D, Kept as K, Restarted as R};
+                use Effect::{CarriedForward as C, Dropped as D, Kept as K, Merged as M, Restarted as R};
                 let row: [Effect; Operation::ALL.len()] = match self {
                     $( Self::$kind => [$($effect),*], )*
                 };
@@ -134,7 +137,7 @@ table! {
     Running          [K K D K C D D D D D D] "Running state of subscriptions";
     // A key that was rotated, or a token that was revoked, may have leaked.
     WebhookKeys      [K C R K C C C C C C C] "Webhook signing keys";
-    Revocations      [K C C K C C C C C C C] "Revoked tokens";
+    Revocations      [K C C K C M M M M M M] "Revoked tokens";
     // Carrying it forward would claim that data is erased which the restore has brought back.
     Erasure          [K K K K C C C C C C C] "Record of the last erasure";
     ClusterId        [K K R K C C C C C C C] "Cluster id";

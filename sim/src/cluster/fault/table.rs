@@ -14,8 +14,8 @@ use crate::cluster::Cluster;
 use crate::cluster::load::{greedy, overload};
 use crate::cluster::operator::procedures::{
     admin_drill, availability, configuration, corrupt_index, corrupt_object, empty_nodes, impairment, impeded_join,
-    inspection, membership, mistakes, neighbour, older_copy, other_store, outage, quarantine, readiness, recovery,
-    redeployment, second_history, self_repair, slow_network, stalled_duties, strangers, tiering, timeouts,
+    inspection, lost_rules, membership, mistakes, neighbour, older_copy, other_store, outage, quarantine, readiness,
+    recovery, redeployment, second_history, self_repair, slow_network, stalled_duties, strangers, tiering, timeouts,
     vanished_objects,
 };
 use crate::cluster::operator::{admin_http, moves, operations};
@@ -525,9 +525,13 @@ faults! { |cluster|
     StartRenamedNode(target: Target) = "start-renamed-node", healed by NOTHING, Procedure
         => cluster.operator().queue("start a renamed node", |it| redeployment::start_renamed_node(it, target.clone()));
 
-    /// A single node loses its access rules. It must not start while its directory records `access.required`.
+    /// A single node loses its access rules. It must not start unless it was opened since it had some.
     DropAccessRules = "drop-access-rules", healed by NOTHING, Procedure
         => cluster.operator().queue("drop the access rules", redeployment::drop_access_rules);
+
+    /// A protected member restarts, a node joins, or the backup is restored, without access rules. It must serve no data.
+    ReturnWithoutRules(target: Target) = "return-without-rules", healed by NOTHING, Procedure
+        => cluster.operator().queue("return without rules", |it| lost_rules::return_without_rules(it, target.clone()));
 
     /// A recovery is forced on a node that knows the address of no running member. It must be rejected.
     RecoverStaleNode(target: Target) = "recover-stale-node", healed by NOTHING, Procedure

@@ -6,7 +6,6 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use http::Request;
 use node::{admin_api::ClusterReport, config::SECRET_FILE_PREFIX};
 use serde::Deserialize;
 use serde_json::json;
@@ -149,7 +148,7 @@ async fn check_restarted(server: &Server, new: &str) -> Result<(), Failure> {
     let report: ClusterReport = parse(&get(server, "nodes").await.map_err(unchecked)?)?;
     for node in &report.nodes {
         let url = target::at_node(&server.url, &node.address, "/cluster/status")?;
-        let response = server.call(Request::get(url), "").await.map_err(unchecked)?;
+        let response = server.get_from_member(&url).await.map_err(unchecked)?;
         let Status { warnings } = parse(response.body())?;
         if !warnings.iter().any(has_new) {
             let message = format!(

@@ -91,18 +91,13 @@ impl TokenSource {
     }
 }
 
-/// The same `Cache-Control`, restricted to the client's own cache.
+/// Restricts `Cache-Control` to the client's own cache, and makes that ask again: the stream or the token may be gone.
 fn private(caching: Option<&HeaderValue>) -> HeaderValue {
-    let Some(directives) = caching.and_then(|value| value.to_str().ok()) else {
-        return NO_STORE;
-    };
-    if let Some(caching) = caching.filter(|_| directives.starts_with("no-store")) {
-        return caching.clone();
+    match caching {
+        None => NO_STORE,
+        Some(caching) if caching.as_bytes().starts_with(b"no-store") => caching.clone(),
+        Some(_) => HeaderValue::from_static("private, no-cache"),
     }
-    let others = directives
-        .trim_start_matches("public, ")
-        .trim_start_matches("private, ");
-    HeaderValue::try_from(format!("private, {others}")).unwrap_or(NO_STORE)
 }
 
 #[cfg(test)]
@@ -117,7 +112,7 @@ mod tests {
             (Some("no-cache"), "private, no-cache"),
             (Some("public, no-cache"), "private, no-cache"),
             (Some("private, no-cache"), "private, no-cache"),
-            (Some("public, max-age=60"), "private, max-age=60"),
+            (Some("public, max-age=60"), "private, no-cache"),
         ];
         for (given, expected) in table {
             assert_eq!(private(given.map(HeaderValue::from_static).as_ref()), expected);

@@ -19,7 +19,7 @@ use super::{context::Context, revocation, subscriptions};
 use crate::http::{
     body,
     errors::{ApiError, ErrorCode},
-    query,
+    local, query,
     response::{self, HttpResult},
     routes::ClusterPath,
 };
@@ -133,7 +133,9 @@ async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -
 }
 
 fn check_operator(cx: &Context, head: &Parts) -> Result<(), ApiError> {
-    if cx.from_operator && !head.headers.contains_key(header::ORIGIN) {
+    // A proxy on this machine connects from it, whoever its client is.
+    let is_remote = cx.node.config.server.second_listen.is_none() && local::is_forwarded(&head.headers);
+    if cx.from_operator && !is_remote && !head.headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
     Err(ErrorCode::OperatorOnly.with_message(

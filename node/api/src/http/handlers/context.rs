@@ -155,7 +155,8 @@ impl Shared {
         let config = &node.config.http;
         let (cache_for_a_minute, cache_and_revalidate) = match config.cache {
             CacheScope::Public => ("public, max-age=60, stale-while-revalidate=300", "public, no-cache"),
-            CacheScope::Private => ("private, max-age=60, stale-while-revalidate=300", "private, no-cache"),
+            // With any `max-age`, a browser would show a deleted stream, or the data of its earlier incarnation.
+            CacheScope::Private => ("private, no-cache", "private, no-cache"),
         };
         let bodies = Bodies::new(config, node.groups.count());
         let read_memory = Budget::new(config.max_read_memory, READER_IDLE_AFTER);

@@ -9,7 +9,7 @@ use node_dataplane::service::{Query, ReadFailure, claim_order, copy::PageRequest
 use node_model::stream::{
     Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
 };
-use node_policy::access::{Grant, Quota, Right, Target};
+use node_policy::access::{Account, Grant, Quota, Right, Target};
 use serde_json::json;
 
 use super::{conditions, context::Context, submit::submit};
@@ -34,14 +34,22 @@ pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpRes
     };
     // Every import needs the permission to close, even for an open stream. A client without it copies with appends.
     let mut rights = [Right::Operate].into_iter().chain(cx.node.access.policy().close);
-    let revoked = cx.node.access.revoked();
-    let may_list = revoked.is_empty() || grant.is_none_or(|grant| grant.check(Right::Metrics, Target::Any).is_ok());
+    // What an anonymous client may read is public.
+    let is_protected = grant.is_some_and(|grant| grant.account != Account::Anonymous);
+    // Every client that can copy data must be able to pass these on. A digest is no secret, but a name is.
+    let mut revoked = cx.node.access.rules().names_of(&cx.node.access.revoked());
+    if !is_protected {
+        revoked.clear();
+    } else if grant.is_some_and(|grant| !grant.allows(Right::Metrics, Target::Any)) {
+        revoked.values_mut().for_each(String::clear);
+    }
     let capabilities = Capabilities {
         // The id itself requires the permission `metrics`.
         cluster: fingerprint(&cluster.0),
         is_upgraded,
         is_permitted: grant.is_none_or(|grant| rights.all(|right| grant.check(right, Target::Any).is_ok())),
-        revoked_tokens: may_list.then(|| cx.node.access.rules().names_of(&revoked)),
+        is_protected: Some(is_protected),
+        revoked_tokens: Some(revoked),
     };
     Ok(response::json(StatusCode::OK, &json!(capabilities)))
 }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use net::{entropy::Entropy, rt::Instant};
-use node_membership::cluster::{Carried, ClusterMembership, GroupBootstrap, GroupError};
+use node_membership::cluster::{Carried, ClusterMembership, GroupBootstrap, GroupError, protection::ProtectionError};
 use node_model::ids::{GroupId, MemberId};
 use node_model::stream::LostRange;
 use node_policy::config::ExistingBackup;
@@ -124,6 +124,10 @@ pub async fn make_ready(
 ) -> Result<(), RestoreError> {
     for LostRange { fork, source, from, to } in reconcile_groups(groups, restored).await? {
         tracing::warn!(%fork, %source, %from, %to, "a fork lost data inherited from its source, and now starts after the missing range");
+    }
+    // For groups that nothing has rehearsed: those of an automatic restore, and those that a recovery has merged.
+    if registers::was_protected(groups)? && !membership.may_serve_protected_state().await {
+        membership.withhold_data().await.map_err(ProtectionError::Marker)?;
     }
     let carried = membership.carried().await.map_err(RestoreError::Carry)?;
     if carried != Carried::default() {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use node_membership::cluster::{BootstrapError, IdentityError};
+use node_membership::cluster::{BootstrapError, IdentityError, protection::ProtectionError};
 use node_membership::identity::UniqueId;
 use node_model::ids::{GroupId, NodeId};
 use node_model::timestamp::format as time;
@@ -18,6 +18,9 @@ pub enum RestoreError {
     /// A backup file is unreachable, missing or corrupt.
     #[error(transparent)]
     Read(#[from] ColdReadError),
+    /// The backup is protected, and the node would not be.
+    #[error(transparent)]
+    Protection(#[from] ProtectionError),
     /// The S3 bucket has no objects of any cluster.
     #[error("no cluster found in the S3 bucket; check `s3.bucket`, `s3.prefix` and `s3.endpoint`")]
     NoCluster,

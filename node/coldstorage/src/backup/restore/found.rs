@@ -45,6 +45,9 @@ pub struct Found {
     /// How many tokens stay revoked. Known once the restore is rehearsed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revocations: Option<usize>,
+    /// Whether the cluster has had access rules, at any time.
+    #[serde(rename = "protected", skip_serializing_if = "std::ops::Not::not")]
+    pub is_protected: bool,
     /// The last entry of each group as of that time.
     #[serde(skip)]
     pub(super) ends: Vec<BackupPosition>,
@@ -161,6 +164,7 @@ pub(super) async fn found(
         warnings: Vec::new(),
         is_incomplete: false,
         revocations: None,
+        is_protected: store.is_protected(cluster.0).await?,
         ends,
     };
     let is_superseded = |end: &BackupPosition| Some(end.generation) < backup.generation(GroupId(0));

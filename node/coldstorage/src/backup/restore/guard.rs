@@ -116,6 +116,9 @@ async fn prepare(
     check_groups(cluster, owner.groups, membership.groups())?;
     // Reports an incomplete backup without the wait for heartbeats.
     let found = found::found(store, cluster, &owner, None, now_ms, &mut ()).await?;
+    if found.is_protected {
+        membership.inherit_protection().await?;
+    }
     membership.set_backup_obstacle(Some(format!(
         "checking that cluster {cluster} no longer runs, before its backup is restored"
     )));

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use node_dataplane::service::revocations;
 use node_model::ids::GroupId;
 use node_model::stream::{REGISTRY_GROUP, Retention, StreamName, StreamRow, group_of};
 use node_policy::access::Revoked;
@@ -182,6 +183,13 @@ impl History {
         let end = self.parts_of(stream.part.group).next_back().unwrap_or(&stream.part);
         let row = end.view.row(&stream.name)?;
         Ok(row.filter(|row| !row.is_tombstone && stream.is_incarnation(row)))
+    }
+
+    /// Whether its cluster had access rules at any time of it. If the record is unreadable, it may have had.
+    #[must_use]
+    pub fn was_protected(&self) -> bool {
+        let mut parts = self.parts_of(self.group_of(&StreamName::revocations()));
+        parts.any(|part| revocations::was_protected(&part.view).unwrap_or(true))
     }
 
     /// The tokens that were revoked at any time of it.

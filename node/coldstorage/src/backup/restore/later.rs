@@ -99,6 +99,7 @@ impl Later<'_> {
     }
 
     async fn read(&mut self, groups: &Groups) -> Result<(), RestoreError> {
+        self.found.is_protected |= registers::was_protected(groups)?;
         self.carried.revoked.extend(registers::revoked(groups).await?);
         let erasure = registers::erasure(groups).await?;
         self.erased_ms = self.erased_ms.max(erasure.map(|record| record.erasure.began_ms));

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use node_dataplane::admin_api::Erasure;
-use node_dataplane::service::{register::Register, revocations::Stored};
+use node_dataplane::service::{
+    register::Register,
+    revocations::{self, Stored},
+};
 use node_membership::cluster::Carried;
 use node_model::stream::{Offset, StreamName, group_of};
 use node_policy::access::Revoked;
@@ -31,9 +34,14 @@ async fn read_in(view: &GroupView, register: &StreamName) -> Result<Option<Strin
         .map(|line| format!("{line}\n")))
 }
 
+/// Whether the groups record that their cluster has had access rules.
+pub(super) fn was_protected(groups: &Groups) -> Result<bool, RestoreError> {
+    revocations::was_protected(&groups.view(revocations::group(groups.count()))).map_err(RestoreError::Index)
+}
+
 /// The tokens in the register of revocations.
 pub(super) async fn revoked(groups: &Groups) -> Result<Revoked, RestoreError> {
-    revoked_in(&groups.view(group_of(&StreamName::revocations(), groups.count()))).await
+    revoked_in(&groups.view(revocations::group(groups.count()))).await
 }
 
 /// The same, in the group of that register.

@@ -6,10 +6,10 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
-use node_membership::cluster::Carried;
+use node_membership::cluster::{Carried, protection::ProtectionError};
 use node_model::ids::GroupId;
 use node_model::stream::StreamName;
-use node_policy::config::Config;
+use node_policy::config::{AccessMode, Config};
 use node_raftstore::objects::{ColdReadError, StoredRun, key_of};
 use node_raftstore::replication::Groups;
 
@@ -37,6 +37,9 @@ pub(super) async fn rehearse(
     let mut carried = checked?;
     Box::pin(later::search(config, backup, request, found, &mut carried, progress)).await?;
     found.revocations = Some(carried.revoked.len());
+    if found.is_protected && config.access.mode() == AccessMode::Local {
+        return Err(ProtectionError::RulesMissing.into());
+    }
     // A lost cluster has nothing better than its latest backup. One that is rolled back may be intact.
     if found.is_incomplete && found.at_ms.is_some() && !request.accepts_loss {
         return Err(RestoreError::LossNotAccepted {
@@ -77,6 +80,7 @@ async fn check(
     found
         .warnings
         .extend(jobs_warning(groups, found).map_err(RestoreError::Index)?);
+    found.is_protected |= registers::was_protected(groups)?;
     let mut carried = Carried::default();
     match registers::revoked(groups).await {
         Err(error) if error.is_damage() => found.add_loss(format!("the revocations cannot be read: {error}")),

@@ -1,6 +1,6 @@
 //! The `access.jwt_*` settings.
 
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 
 use super::{error::SecretError, key::Secret};
 use crate::{access::claims::SCOPE_CLAIMS, config};
@@ -26,8 +26,6 @@ pub struct JwtOptions {
     pub previous_secret: Option<Secret>,
     /// Whether a key set is configured.
     pub has_public_keys: bool,
-    /// Whether the key set is fetched from another host without TLS.
-    pub keys_are_unprotected: bool,
 }
 
 impl Default for JwtOptions {
@@ -42,7 +40,6 @@ impl Default for JwtOptions {
             secret: None,
             previous_secret: None,
             has_public_keys: true,
-            keys_are_unprotected: false,
         }
     }
 }
@@ -64,41 +61,12 @@ impl JwtOptions {
             secret,
             previous_secret: config.jwt_previous_secret.as_deref().map(Secret::new).transpose()?,
             has_public_keys: config.jwt_keys.is_some(),
-            keys_are_unprotected: config.jwt_keys.as_deref().is_some_and(is_remote_plain_http),
         }))
     }
 
-    pub(in crate::access) fn warnings(&self) -> Vec<String> {
-        let warnings = [
-            (
-                self.audience.is_none(),
-                "access.jwt_audience is not set, so tokens that were issued for other services are accepted: set it to this \
-                 service's audience",
-            ),
-            (
-                self.issuer.is_none(),
-                "access.jwt_issuer is not set, so tokens of any issuer or tenant that shares the keys are accepted: set it to the \
-                 claim iss of your tokens",
-            ),
-            (
-                self.keys_are_unprotected,
-                "access.jwt_keys is fetched over plain HTTP, so anyone on the network path can replace the keys: use https://",
-            ),
-            (
-                self.previous_secret.is_some(),
-                "access.jwt_previous_secret is still accepted: remove it when the tokens that it signed have expired",
-            ),
-        ];
-        let applicable = warnings.into_iter().filter(|(applies, _)| *applies);
-        applicable.map(|(_, text)| text.to_owned()).collect()
+    pub(in crate::access) fn warning(&self) -> Option<String> {
+        let text =
+            "access.jwt_previous_secret is still accepted: remove it when the tokens that it signed have expired";
+        self.previous_secret.as_ref().map(|_| text.to_owned())
     }
-}
-
-fn is_remote_plain_http(location: &str) -> bool {
-    let Ok(url) = location.parse::<http::Uri>() else {
-        return false;
-    };
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    let is_loopback = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    url.scheme_str() == Some("http") && !is_loopback
 }

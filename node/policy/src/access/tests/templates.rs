@@ -3,7 +3,10 @@
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
-use crate::access::{claims::Claims, template::Template};
+use crate::access::{
+    claims::{self, Claims},
+    template::Template,
+};
 
 fn rule(when: &str, on: &str) -> String {
     format!("[[jwt.rule]]\nwhen = {when}\non = {on}\nrights = ['read']\n")
@@ -191,7 +194,9 @@ fn template() -> impl Strategy<Value = Template> {
         5,
     );
     (any::<bool>(), text).prop_filter_map("invalid", |(exact, text)| {
-        Template::parse(&format!("{}{text}", if exact { "=" } else { "" })).ok()
+        Template::parse(&format!("{}{text}", if exact { "=" } else { "" }))
+            .ok()?
+            .pop()
     })
 }
 
@@ -224,20 +229,31 @@ proptest! {
     #[test]
     fn a_permission_covers_what_its_text_says(exact: bool, on in value(), path in value(), suffix in value()) {
         let word = format!("read:{}b/{on}", if exact { "=" } else { "" });
-        let Some((_, scope)) = permission(&word) else { return Ok(()) };
-        let scope = scope.expect("a word with a colon never grants all streams");
-        prop_assert_eq!(Scope::parse(&scope.to_string()), Ok(scope.clone()));
+        let scope = |(_, scope): (Right, Option<Scope>)| scope.expect("a word with a colon never grants all streams");
+        let scopes: Vec<Scope> = claims::permissions(&word).into_iter().map(scope).collect();
+        if scopes.is_empty() {
+            return Ok(());
+        }
+        for scope in scopes.iter().filter(|scope| exact || !scope.exact) {
+            prop_assert_eq!(Scope::parse(&scope.to_string()), Ok(vec![scope.clone()]));
+        }
+        let prefix = match on.strip_suffix('*') {
+            Some(partial) => partial.to_owned(),
+            None if on.is_empty() || on.ends_with('/') => on.clone(),
+            None => format!("{on}/"),
+        };
+        let covers = |target: Target<'_>| scopes.iter().any(|scope| scope.covers(target));
         for name in [path, format!("{on}{suffix}")] {
-            let expected = if exact { name == on } else { name.starts_with(&on) };
-            prop_assert_eq!(scope.covers(Target::Stream { bucket: "b", name: &name }), expected);
-            prop_assert_eq!(scope.covers(Target::Streams { bucket: "b", prefix: &name }), expected && !exact);
-            prop_assert_eq!(scope.covers(Target::Stream { bucket: "bb", name: &name }), false);
+            let is_below = !exact && name.starts_with(&prefix);
+            prop_assert_eq!(covers(Target::Stream { bucket: "b", name: &name }), name == on || is_below);
+            prop_assert_eq!(covers(Target::Streams { bucket: "b", prefix: &name }), is_below);
+            prop_assert_eq!(covers(Target::Stream { bucket: "bb", name: &name }), false);
         }
     }
 
     #[test]
     fn only_a_bare_right_grants_all_streams(word in pieces(&["read", "operate", ":", "=", "*", "/", "all", ",", "é", "{"], 5)) {
-        let is_unlimited = permission(&word).is_some_and(|(_, scope)| scope.is_none());
+        let is_unlimited = claims::permissions(&word).iter().any(|(_, scope)| scope.is_none());
         prop_assert_eq!(is_unlimited, word == "read" || word == "operate");
         prop_assert!(!is_unlimited || scope_hint(&word, "").is_none());
     }

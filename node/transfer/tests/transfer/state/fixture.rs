@@ -82,7 +82,11 @@ impl Deployment {
 }
 
 pub(super) async fn serve(environment: Environment) -> Server {
-    let server = Box::pin(Server::start(config(), environment)).await;
+    serve_as((config(), environment)).await
+}
+
+pub(super) async fn serve_as((config, environment): (Config, Environment)) -> Server {
+    let server = Box::pin(Server::start(config, environment)).await;
     until("the node is ready", async || {
         send(&server, "GET /readyz/cluster", "").await.status() == 200
     })

@@ -3,6 +3,7 @@
 mod fixture;
 mod operations;
 mod probes;
+mod protection;
 mod writers;
 
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use net::rt;
 use node::access::Digest;
 use node_transfer::state::{Effect, Kind, Operation, stored_fields};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::client::{observed, send_as};
 use fixture::Deployment;
@@ -36,12 +37,16 @@ async fn check_column(operation: Operation) {
     let (mut transfer, notices) = observed("*");
     transfer.subscriptions = true;
     let (server, latest) = Box::pin(operations::run(operation, source, &transfer)).await;
-    let is_revived = send_as(&server, "revoked-early", "HEAD wakes", "").await.status() != 401;
+    assert_eq!(send_as(&server, "revoked-early", "HEAD wakes", "").await.status(), 401);
     let said = notices.0.take();
-    let digest = Digest::of("revoked-early").to_string();
-    assert_eq!(said.contains(&digest), is_revived, "{said}");
+    let is_applied = Kind::Revocations.effect(operation) == Effect::Merged;
+    assert_eq!(
+        said.contains(&Digest::of("revoked-early").to_string()),
+        is_applied,
+        "{said}"
+    );
     // Only a salvage has no access rules. The other token is revoked at every destination.
-    let has_name = is_revived && operation != Operation::SalvageAndImport;
+    let has_name = is_applied && operation != Operation::SalvageAndImport;
     assert_eq!(said.contains("revoked-early"), has_name, "{said}");
     assert!(!said.contains("revoked-late"), "{said}");
     let result = probes::all(&server).await;
@@ -58,6 +63,7 @@ async fn check_column(operation: Operation) {
             Kind::ClusterId | Kind::Provenance if operation == Operation::Extract && Some(result) == latest => {
                 Effect::CarriedForward
             }
+            Kind::Revocations if is_applied && result == &json!([null, "revoked", "revoked"]) => Effect::Merged,
             _ => effect(original, latest, result),
         };
         if observed != kind.effect(operation) {

@@ -7,6 +7,7 @@ use net::{clock::Clock, rng::RngSource, rt};
 use net_testkit::TestClock;
 use node::{
     backup::restore::{self, Request, Scratch, Target},
+    config::Config,
     objects::{Options, Store},
     recovery::{self, Site},
     replication::{CorruptDirectory, IndexRemains, Salvaged},
@@ -110,7 +111,7 @@ async fn import(all: &Transfer, archive: Archive) -> (Server, Vec<Value>) {
     (destination, own)
 }
 
-async fn salvage(damaged: Deployment) -> Archive {
+pub(super) async fn salvage(damaged: Deployment) -> Archive {
     let (node, export) = (&damaged.server.node, transfer("*"));
     let (status, groups) = (node.status().membership, node.groups().count());
     stop(&damaged.server).await;
@@ -118,14 +119,14 @@ async fn salvage(damaged: Deployment) -> Archive {
     let store = Store::new(cold.unwrap(), Options::of(&config().cold));
     store.set_cluster(status.cluster.unwrap().0);
     let directory = CorruptDirectory {
-        disk,
+        disk: disk.clone(),
         index: IndexRemains::of(index),
         cold: Some(Arc::new(store)),
         identity: status.data.0.to_be_bytes(),
         groups: Some(groups),
     };
     let salvaged = Box::pin(Salvaged::open(directory, &mut |_, _, _| {})).await.unwrap();
-    let (undo, losses) = Undo::salvage(salvaged, &export, &mut ()).await.unwrap();
+    let (undo, losses) = Undo::salvage(salvaged, disk, &export, &mut ()).await.unwrap();
     assert!(losses.is_empty(), "{losses:?}");
     Archive::from_bytes(write_archive(&export, undo.source(&export).unwrap()).await).unwrap()
 }
@@ -147,7 +148,7 @@ async fn other_cluster() -> (Server, Vec<Value>) {
     (server, own)
 }
 
-async fn stop(server: &Server) {
+pub(super) async fn stop(server: &Server) {
     call(server, "POST /cluster/backup", "").await;
     server.node.shutdown(Duration::ZERO).await;
 }
@@ -157,7 +158,7 @@ fn scratch() -> Scratch {
     Scratch { disk, index, clock }
 }
 
-fn request(at_ms: Option<u64>) -> Request {
+pub(super) fn request(at_ms: Option<u64>) -> Request {
     Request::new(Target { cluster: None, at_ms }, TestClock.now_ms(), scratch)
 }
 
@@ -181,6 +182,11 @@ async fn recover(survivor: Deployment) -> Server {
         access: environment(2).access,
         ..survivor.environment
     };
+    recover_directory(&config(), &own).await;
+    serve(own).await
+}
+
+pub(super) async fn recover_directory(config: &Config, own: &Environment) {
     let index = own.index.clone();
     let site = Site {
         disk: own.disk.clone(),
@@ -198,8 +204,7 @@ async fn recover(survivor: Deployment) -> Server {
         accepted_losses: Default::default(),
         accepts_damage: false,
     };
-    recovery::prepare(&config(), site, request, &mut ()).await.unwrap();
-    serve(own).await
+    recovery::prepare(config, site, request, &mut ()).await.unwrap();
 }
 
 pub(super) async fn open_backup(

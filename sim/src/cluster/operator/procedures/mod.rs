@@ -9,6 +9,7 @@ pub(crate) mod empty_nodes;
 pub(crate) mod impairment;
 pub(crate) mod impeded_join;
 pub(crate) mod inspection;
+pub(crate) mod lost_rules;
 pub(crate) mod membership;
 pub(crate) mod mistakes;
 pub(crate) mod neighbour;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use node::config::{Access, ColdBackend, Config};
+use node::cluster::protection::ProtectionError;
+use node::config::{ColdBackend, Config};
 use node::{Node, StartError};
 use rand::seq::SliceRandom;
 
@@ -16,14 +17,14 @@ use crate::engine::Down;
 use crate::net::Net;
 
 /// How long the cluster may report the join request of a node that has stopped.
-const REQUEST_EXPIRES: Duration = Duration::from_secs(6);
+pub(super) const REQUEST_EXPIRES: Duration = Duration::from_secs(6);
 
 /// An empty bootstrap node has no routes to the cluster, and no member dials it. Only its headless Service lists
 /// members, which may be down. Afterwards the directory gets the settings of a new cluster, which it must create.
 pub(crate) async fn start_renamed_node(operator: Operator, target: Target) -> Outcome {
     let (machine, mut config) = (operator.outsider(), config_of_stranger(&operator).await?);
     config.cold.backend = ColdBackend::None;
-    config.access = Access::default();
+    access::remove_rules(&mut config, Some(false));
     let ip_of = |host| Net::addr(host, 0).ip().to_string();
     let behind = |service: String, name: &str, groups: u32| {
         let mut config = config.clone();
@@ -49,7 +50,7 @@ pub(crate) async fn start_renamed_node(operator: Operator, target: Target) -> Ou
         operator.shut_down(id).await;
     }
     // It must not be admitted: it lacks the required access control, or else has another number of groups.
-    let is_protected = operator.settings().access.required == Some(true);
+    let is_protected = operator.settings().access.has_rules();
     let renamed = behind(service, name, operator.shape().groups + u32::from(!is_protected));
     machine.state().incarnation += 1;
     let is_member = gets_a_cluster(&operator, machine, renamed, RUN_FOR).await;
@@ -81,12 +82,12 @@ pub(crate) async fn drop_access_rules(operator: Operator) -> Outcome {
     for _ in 0..8 {
         let required = [Some(true), Some(false), None, None][operator.draw(0..4)];
         let has_rules = required == Some(true) || operator.chance(0.3);
-        config.access = Access::default();
-        (config.access.rules, config.access.required) = (has_rules.then(access::rules), required);
-        is_required = required.unwrap_or(is_required);
+        access::remove_rules(&mut config, required);
+        config.access.rules = has_rules.then(access::rules);
+        is_required = has_rules || required.unwrap_or(is_required);
         let ending = start_and_lose_power(&operator, config.clone()).await;
         let is_expected = match &ending {
-            Some(StartError::AccessRequired) => is_required && !has_rules,
+            Some(StartError::Protection(ProtectionError::RulesMissing)) => is_required && !has_rules,
             Some(_) => false,
             None => has_rules || !is_required,
         };
