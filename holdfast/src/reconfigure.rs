@@ -155,7 +155,10 @@ mod tests {
 
     #[test]
     fn every_changed_setting_is_applied_or_requires_a_restart() {
-        let config = |text: &str| Config::check(&format!("version = 1\n{text}"), [], &Overrides::default()).unwrap();
+        let config = |text: &str| {
+            let checked = "access.jwt_secret = '$S'\naccess.jwt_issuer = 'i'\naccess.jwt_audience = 'a'";
+            Config::check(&format!("version = 1\n{checked}\n{text}"), [], &Overrides::default()).unwrap()
+        };
         let keys = "access.jwt_keys = 'a'";
         let table: [(&str, Option<&str>, &[&str]); 6] = [
             (keys, Some("a"), &[]),

@@ -119,10 +119,9 @@ function isConclusive(error: HoldfastError): boolean {
 
 /** The server responds to producers with 401 in place of 403, which the official ones take for a stale epoch. */
 function asForbidden({ json: original, headers: fields, url }: HoldfastError): HoldfastError {
-  const { error } = original as { error: { message: string; permission?: string } };
-  // Only the message tells these two apart.
-  const restriction = error.message.includes("access.rules") ? "local_only" : "origin_not_allowed";
-  const code = error.permission ? "forbidden" : restriction;
+  const { error } = original as { error: { message: string; permission?: string; cause?: string } };
+  // Nodes of 0.6.0 do not name the cause.
+  const code = error.cause ?? (error.permission ? "forbidden" : "origin_not_allowed");
   const json = { error: { ...error, code } };
   const headers = new Headers(fields);
   headers.delete("content-length");

@@ -84,7 +84,10 @@ fn config_check_and_serve_reject_the_same_configurations() {
                 "tls.client_ca has no certificate",
             ),
             ("access.rules = 'DIR/a.pem'".into(), "access.rules"),
-            ("access.jwt_keys = 'DIR/node.toml'".into(), "access.jwt_keys"),
+            (
+                "access = { jwt_keys = 'DIR/node.toml', jwt_issuer = 'i', jwt_audience = 'a' }".into(),
+                "access.jwt_keys",
+            ),
             ("traces.endpoint = 'localhost'".into(), "traces.endpoint"),
             (format!("{s3}s3.ca_file = 'DIR/a.key'"), "a.key"),
             ("server.node_id = 2".into(), "belongs to node 1"),

@@ -259,11 +259,10 @@ fn a_list_of_buckets_has_only_those_that_may_be_read() {
                     .collect();
                 assert_eq!(found, expected, "{token:?}");
             }
-            // Anybody may read this one, so shared caches may keep it.
             let read = server.call("GET", "open/a", &[], b"").await;
             assert_eq!(
                 (read.status().as_u16(), header(read.headers(), "cache-control")),
-                (200, "public, no-cache")
+                (200, "private, no-cache")
             );
         },
     );

@@ -59,7 +59,7 @@ fn a_second_listener_serves_the_same() {
         server.create("s").await;
         let mut other = rt::TcpStream::connect(&second).await.expect("it listens there, too");
         other
-            .write_all(b"HEAD /v1/stream/s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+            .write_all(b"HEAD /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
             .await
             .expect("it is sent");
         let answer = read_until_silence(&mut other, Duration::from_secs(5)).await;
@@ -73,7 +73,7 @@ fn a_shutdown_finishes_requests_and_refuses_new_connections() {
         server.create("s").await;
         let mut half = server.connect().await;
         half.write_all(
-            b"POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 10\r\n\r\n12345",
+            b"POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 10\r\n\r\n12345",
         )
         .await
         .unwrap();

@@ -315,7 +315,7 @@ fn a_put_that_was_meant_for_a_stream_creates_no_bucket() {
         }
         // The 201 also shows that no earlier request created the bucket.
         for (chunks, status) in [("1\r\nx\r\n", "400"), ("", "201")] {
-            let head = "PUT /my-stream HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked";
+            let head = "PUT /my-stream HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nTransfer-Encoding: chunked";
             let request = format!("{head}\r\n\r\n{chunks}0\r\n\r\n");
             let response = server.raw(request.as_bytes(), Duration::from_secs(20)).await;
             assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");

@@ -42,7 +42,7 @@ async fn send(server: &Server, tenant: &str, line: &str, body: &str, missing: us
     let (bearer, len) = (bearer(tenant), body.len() + missing);
     let headers = format!("Authorization: {bearer}\r\nContent-Type: text/plain\r\nContent-Length: {len}");
     let mut connection = server.connect().await;
-    let request = format!("{line} HTTP/1.1\r\nHost: x\r\n{headers}\r\n\r\n{body}");
+    let request = format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n\r\n{body}");
     connection
         .write_all(request.as_bytes())
         .await

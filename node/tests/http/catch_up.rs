@@ -181,7 +181,7 @@ fn deleting_a_stream_aborts_its_reads() {
             // The reader takes a little and pauses: socket buffers hold much less than 24 MiB.
             let mut reader = server.connect().await;
             reader
-                .write_all(b"GET /v1/stream/s HTTP/1.1\r\nHost: x\r\n\r\n")
+                .write_all(b"GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 .await
                 .unwrap();
             let mut some = [0; 1000];
@@ -210,7 +210,7 @@ fn a_stalled_reader_is_disconnected() {
             }
             let mut reader = server.connect().await;
             reader
-                .write_all(b"GET /v1/stream/s HTTP/1.1\r\nHost: x\r\n\r\n")
+                .write_all(b"GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 .await
                 .unwrap();
             rt::sleep(Duration::from_millis(1500)).await;
@@ -230,8 +230,11 @@ fn answers_at_the_tail_must_be_revalidated() {
         with_config(
             |config| config.http.cache = cache,
             async |server: &Server| {
-                let stays = format!("{scope}, max-age=60, stale-while-revalidate=300");
                 let asks = format!("{scope}, no-cache");
+                let stays = match cache {
+                    CacheScope::Public => "public, max-age=60, stale-while-revalidate=300".to_owned(),
+                    CacheScope::Private => asks.clone(),
+                };
                 server.create("open").await;
                 server.append("open", b"0123456789").await;
                 let closed = [TEXT[0], ("stream-closed", "true")];

@@ -90,7 +90,10 @@ fn small_answers_and_other_types_are_not_compressed() {
 #[test]
 fn only_listed_origins_are_permitted() {
     with_config(
-        |config| config.http.cors_origin = vec!["https://app.example".to_owned()],
+        |config| {
+            config.access.required = Some(false);
+            config.http.cors_origin = vec!["https://app.example".to_owned()];
+        },
         async |server: &Server| {
             server.create("s").await;
             for method in ["GET", "OPTIONS"] {

@@ -11,7 +11,7 @@ use crate::server::{Server, environment, in_real_time, read_until_silence, serve
 /// Longer than a response takes, in virtual time.
 const SOON: Duration = Duration::from_secs(5);
 
-const POST: &str = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n";
+const POST: &str = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\n";
 
 fn statuses(received: &str) -> Vec<&str> {
     let heads = received.split("HTTP/1.1 ").skip(1);
@@ -78,7 +78,7 @@ fn a_half_closed_connection_gets_all_answers() {
         assert_eq!(statuses(&send_and_close(server, &append).await), ["204"]);
         let chunked = format!("{POST}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n");
         assert_eq!(statuses(&send_and_close(server, &chunked).await), ["204"]);
-        let get = "GET /v1/stream/s HTTP/1.1\r\nHost: x\r\n\r\n";
+        let get = "GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n";
         let received = send_and_close(server, get).await;
         assert!(received.ends_with("\r\n\r\nhellohello"), "{received}");
         // All requests are answered in order.
@@ -111,7 +111,7 @@ fn a_half_closed_live_reader_gets_new_data() {
     with_server(async |server: &Server| {
         server.create("s").await;
         let mut stream = server.connect().await;
-        let ask = b"GET /v1/stream/s?offset=-1&live=sse HTTP/1.1\r\nHost: x\r\n\r\n";
+        let ask = b"GET /v1/stream/s?offset=-1&live=sse HTTP/1.1\r\nHost: localhost\r\n\r\n";
         stream.write_all(ask).await.expect("an open connection");
         stream.shutdown().await.expect("an open connection");
         read_until(&mut stream, "event: control").await;
@@ -122,7 +122,7 @@ fn a_half_closed_live_reader_gets_new_data() {
 
         // A long-poll is answered without waiting.
         let began = Instant::now();
-        let ask = "GET /v1/stream/s?offset=now&live=long-poll HTTP/1.1\r\nHost: x\r\n\r\n";
+        let ask = "GET /v1/stream/s?offset=now&live=long-poll HTTP/1.1\r\nHost: localhost\r\n\r\n";
         let received = send_and_close(server, ask).await;
         assert_eq!(statuses(&received), ["204"], "{received}");
         assert!(
@@ -147,7 +147,7 @@ fn a_disconnected_live_reader_frees_its_slot() {
             // This takes the slot of the previous reader.
             let mut reader = loop {
                 let mut reader = server.connect().await;
-                let ask = format!("GET /v1/stream/s?offset=now&live={live} HTTP/1.1\r\nHost: x\r\n\r\n");
+                let ask = format!("GET /v1/stream/s?offset=now&live={live} HTTP/1.1\r\nHost: localhost\r\n\r\n");
                 reader.write_all(ask.as_bytes()).await.expect("an open connection");
                 let mut first = [0; 12];
                 match rt::timeout(Duration::from_millis(300), reader.read_exact(&mut first)).await {
@@ -186,7 +186,7 @@ fn an_unread_body_does_not_affect_the_next_request() {
             ("TRACE /v1/stream/s HTTP/1.1\r\n", "405"),
         ] {
             let mut stream = server.connect().await;
-            let request = format!("{head}Host: x\r\nContent-Length: 4\r\n\r\n");
+            let request = format!("{head}Host: localhost\r\nContent-Length: 4\r\n\r\n");
             stream.write_all(request.as_bytes()).await.expect("an open connection");
             rt::sleep(Duration::from_millis(50)).await;
             let late = format!("late{append}");
@@ -205,7 +205,7 @@ fn an_early_answer_announces_that_the_connection_closes() {
         server.create("s").await;
         for (request, status) in [
             (
-                "GET /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\n".to_owned(),
+                "GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n\r\n".to_owned(),
                 "200",
             ),
             (format!("{POST}Content-Length: 2000000\r\n\r\nhello"), "413"),
@@ -255,10 +255,10 @@ fn only_http_1_1_requires_one_host_header() {
         server.create("s").await;
         for path in ["/v1/stream/s", "/healthz", "/readyz/local"] {
             for (rest, status) in [
-                (" HTTP/1.1\r\nHost: x\r\n", "200"),
+                (" HTTP/1.1\r\nHost: localhost\r\n", "200"),
                 (" HTTP/1.1\r\nHost:\r\n", "200"),
                 (" HTTP/1.1\r\n", "400"),
-                (" HTTP/1.1\r\nHost: x\r\nHost: x\r\n", "400"),
+                (" HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n", "400"),
                 (" HTTP/1.1\r\nHost: x/y\r\n", "400"),
                 (" HTTP/1.0\r\n", "200"),
             ] {
@@ -276,7 +276,7 @@ fn probes_metrics_and_admin_requests_are_served_at_the_connection_limit() {
     let one = |config: &mut Config| config.http.max_connections = 1;
     with_config(one, async |server: &Server| {
         let mut holder = server.connect().await;
-        let create = "PUT /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n\r\n";
+        let create = "PUT /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\n\r\n";
         holder.write_all(create.as_bytes()).await.expect("an open connection");
         read_until(&mut holder, "201").await;
         // Clients that never finish their request must not lock out the probes.
@@ -297,7 +297,7 @@ fn probes_metrics_and_admin_requests_are_served_at_the_connection_limit() {
             ("GET /metrics", "", "200"),
         ] {
             let length = body.len();
-            let request = format!("{line} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n{body}");
+            let request = format!("{line} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}");
             // The second request is not served.
             let received = server.raw(request.repeat(2).as_bytes(), SOON).await;
             assert_eq!(statuses(&received), [status], "{line}: {received}");
@@ -312,7 +312,7 @@ fn probes_metrics_and_admin_requests_are_served_at_the_connection_limit() {
             assert!(metrics.lines().any(|line| line == sample), "{sample}: {metrics}");
         }
         assert!(!metrics.contains("{reason=\"evicted\"} 0"), "{metrics}");
-        let read = "GET /v1/stream/s HTTP/1.1\r\nHost: x\r\n\r\n";
+        let read = "GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n";
         holder.write_all(read.as_bytes()).await.expect("an open connection");
         read_until(&mut holder, "content-length: 0").await;
     });

@@ -106,7 +106,7 @@ fn unsupported_and_damaged_encodings_store_nothing() {
         assert_eq!(server.call_at("GET", &snapshot, &[], b"").await.status(), 404);
 
         // `Transfer-Encoding: gzip` is no content encoding, and is not supported.
-        let request = "POST /v1/stream/demo/s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: text/plain\r\n\
+        let request = "POST /v1/stream/demo/s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: text/plain\r\n\
                        Transfer-Encoding: gzip, chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
         let received = server.raw(request.as_bytes(), Duration::from_secs(5)).await;
         assert!(received.starts_with("HTTP/1.1 501"), "{received}");

@@ -58,8 +58,8 @@ impl Encryption for Handshake {
 
 #[test]
 fn a_connection_without_encryption_or_a_certificate_is_rejected_and_counted() {
-    let get: &[u8] = b"GET /metrics HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
-    let put: &[u8] = b"PUT /v1/stream/a HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
+    let get: &[u8] = b"GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let put: &[u8] = b"PUT /v1/stream/a HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     // What is sent, the status of the response if there is one, and the count of that kind of rejection.
     let table: [(&[&[u8]], _, _); 5] = [
         (&[put], Some("400"), "\"plaintext\"} 1"),

@@ -88,7 +88,8 @@ fn tiny_messages_are_sent_in_bounded_frames() {
             let mut model = fixture.create("tiny", JSON).await;
             fixture.append(&mut model, &["1"; 20_000]).await;
             // With HTTP/1.1, each frame of the body is one chunk.
-            let request = "GET /v1/stream/chat/tiny?envelope=true HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
+            let request =
+                "GET /v1/stream/chat/tiny?envelope=true HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
             let response = fixture.server.raw(request.as_bytes(), Duration::from_secs(20)).await;
             let (_, chunked) = response.split_once("\r\n\r\n").expect("a head");
             let chunks: Vec<&str> = chunked.split("\r\n").skip(1).step_by(2).collect();

@@ -17,7 +17,7 @@ use crate::server::{Server, TEXT, code, header, read_until_silence, with_config,
 /// Longer than an answer takes on a busy machine.
 const SOON: Duration = Duration::from_secs(3);
 
-const HEAD: &str = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: text/plain\r\n";
+const HEAD: &str = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: text/plain\r\n";
 
 fn status(received: &str) -> &str {
     received.split(' ').nth(1).unwrap_or_default()
@@ -77,10 +77,9 @@ fn contradictory_framing_stores_nothing() {
 fn chunked_framing_takes_precedence_and_permits_no_request_smuggling() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let hidden =
-            "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 6\r\n\r\nhidden";
+        let hidden = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 6\r\n\r\nhidden";
         let request = format!(
-            "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\
+            "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\
              Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n{hidden}",
             5 + hidden.len()
         );

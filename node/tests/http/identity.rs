@@ -358,7 +358,8 @@ fn events_with_envelopes_equal_the_catch_up_read() {
 
 #[test]
 fn only_a_read_with_a_fixed_start_is_cached() {
-    with_server(async |server: &Server| {
+    let shared = |config: &mut node::config::Config| config.http.cache = node::config::CacheScope::Public;
+    crate::server::with_config(shared, async |server: &Server| {
         server.call("PUT", "s", &JSON, b"[1,2,3]").await;
         let (minute, revalidate) = ("public, max-age=60, stale-while-revalidate=300", "public, no-cache");
         let table = [

@@ -32,20 +32,26 @@ fn a_malformed_request_is_refused_and_closes_the_connection() {
             (b"GET\r\n\r\n", 400),
             (b"GET /v1/stream/s HTTP/9.9\r\n\r\n", 400),
             (
-                b"POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Length: abc\r\n\r\nx",
+                b"POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Length: abc\r\n\r\nx",
                 400,
             ),
             (
-                b"POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Length: -5\r\n\r\nx",
+                b"POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Length: -5\r\n\r\nx",
                 400,
             ),
             (
-                b"POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxx",
+                b"POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxx",
                 400,
             ),
-            (b"POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nBad Header: x\r\n\r\n", 400),
-            (b"GET /v1/stream/s HTTP/1.1\r\nHost: x\r\nX: a\x00b\r\n\r\n", 400),
-            (b"GET /v1/stream/\xff\xfe HTTP/1.1\r\nHost: x\r\n\r\n", 400),
+            (
+                b"POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nBad Header: x\r\n\r\n",
+                400,
+            ),
+            (
+                b"GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nX: a\x00b\r\n\r\n",
+                400,
+            ),
+            (b"GET /v1/stream/\xff\xfe HTTP/1.1\r\nHost: localhost\r\n\r\n", 400),
             (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", 400),
         ];
         for (bytes, expected) in table {
@@ -62,7 +68,7 @@ fn too_many_or_too_large_headers_are_431() {
         let many: String = (0..10_000).map(|number| format!("X-{number}: y\r\n")).collect();
         let received = server
             .raw(
-                format!("GET /healthz HTTP/1.1\r\nHost: x\r\n{many}\r\n").as_bytes(),
+                format!("GET /healthz HTTP/1.1\r\nHost: localhost\r\n{many}\r\n").as_bytes(),
                 SOON,
             )
             .await;
@@ -71,7 +77,7 @@ fn too_many_or_too_large_headers_are_431() {
         let some: String = (0..500).map(|number| format!("X-{number}: y\r\n")).collect();
         let received = server
             .raw(
-                format!("GET /healthz HTTP/1.1\r\nHost: x\r\n{some}\r\n").as_bytes(),
+                format!("GET /healthz HTTP/1.1\r\nHost: localhost\r\n{some}\r\n").as_bytes(),
                 SOON,
             )
             .await;
@@ -79,7 +85,7 @@ fn too_many_or_too_large_headers_are_431() {
         let huge = "y".repeat(1 << 20);
         let received = server
             .raw(
-                format!("GET /healthz HTTP/1.1\r\nHost: x\r\nX: {huge}\r\n\r\n").as_bytes(),
+                format!("GET /healthz HTTP/1.1\r\nHost: localhost\r\nX: {huge}\r\n\r\n").as_bytes(),
                 SOON,
             )
             .await;
@@ -87,7 +93,7 @@ fn too_many_or_too_large_headers_are_431() {
         let long_path = "y".repeat(100_000);
         let received = server
             .raw(
-                format!("GET /v1/stream/{long_path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes(),
+                format!("GET /v1/stream/{long_path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes(),
                 SOON,
             )
             .await;
@@ -99,7 +105,7 @@ fn too_many_or_too_large_headers_are_431() {
 fn a_truncated_body_stores_nothing() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let head = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n";
+        let head = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\n";
         for cut in [
             format!("{head}Content-Length: 1000\r\n\r\nonly this much"),
             format!("{head}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"),
@@ -126,7 +132,7 @@ fn a_truncated_body_stores_nothing() {
 fn bytes_beyond_the_content_length_are_another_request() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let request = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 3\r\n\r\nabcdef\r\n\r\n";
+        let request = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 3\r\n\r\nabcdef\r\n\r\n";
         let received = server.raw(request.as_bytes(), SOON).await;
         assert_eq!(status(&received), 204, "{received}");
         assert!(
@@ -143,8 +149,7 @@ fn a_body_that_never_arrives_times_out() {
         |config| config.http.stall_timeout = Duration::from_millis(200),
         async |server: &Server| {
             server.create("s").await;
-            let request =
-                "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 1000\r\n\r\nabc";
+            let request = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 1000\r\n\r\nabc";
             let received = server.raw(request.as_bytes(), Duration::from_secs(3)).await;
             assert_eq!(status(&received), 408, "{received}");
             assert!(received.contains("body_timeout"), "{received}");
@@ -160,7 +165,7 @@ fn endless_chunks_are_refused_at_the_limit() {
         async |server: &Server| {
             server.create("s").await;
             let mut stream = server.connect().await;
-            let head = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n";
+            let head = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n";
             stream.write_all(head.as_bytes()).await.unwrap();
             let chunk = format!("1000\r\n{}\r\n", "x".repeat(0x1000));
             let mut sent = 0;
@@ -196,7 +201,7 @@ fn a_body_over_the_limit_is_413() {
                 413
             );
             // With `Expect: 100-continue`, the refusal comes before the body.
-            let head = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 2000000\r\nExpect: 100-continue\r\n\r\n";
+            let head = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 2000000\r\nExpect: 100-continue\r\n\r\n";
             let received = server.raw(head.as_bytes(), SOON).await;
             assert_eq!(status(&received), 413, "{received}");
             assert!(!received.contains("100 Continue"), "{received}");
@@ -215,7 +220,7 @@ fn unfinished_bodies_of_all_connections_share_a_limit() {
         async |server: &Server| {
             server.create("s").await;
             // Two clients send most of a body, then pause.
-            let head = "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\nContent-Length: 500000\r\nConnection: close\r\n\r\n";
+            let head = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 500000\r\nConnection: close\r\n\r\n";
             let mut slow = [server.connect().await, server.connect().await];
             for client in &mut slow {
                 client.write_all(head.as_bytes()).await.unwrap();
@@ -309,7 +314,7 @@ fn pipelined_requests_are_answered_in_order() {
             let body = format!("{number},");
             let last = if number == 49 { "Connection: close\r\n" } else { "" };
             requests += &format!(
-                "POST /v1/stream/s HTTP/1.1\r\nHost: x\r\n{last}Content-Type: text/plain\r\nContent-Length: {}\r\n\r\n{body}",
+                "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n{last}Content-Type: text/plain\r\nContent-Length: {}\r\n\r\n{body}",
                 body.len()
             );
         }

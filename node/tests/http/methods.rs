@@ -27,13 +27,16 @@ fn producer<'a>(epoch: &'a str, seq: &'a str) -> [(&'a str, &'a str); 4] {
 
 #[test]
 fn location_uses_the_host_and_scheme_of_the_client() {
-    with_server(async |server: &Server| {
-        let by_proxies = [("host", "ds.example"), ("x-forwarded-proto", "https, http")];
-        let made = server.call("PUT", "a", &by_proxies, b"").await;
-        assert_eq!(header(made.headers(), "location"), "https://ds.example/v1/stream/a");
-        let made = server.call("PUT", "b", &by_proxies[..1], b"").await;
-        assert_eq!(header(made.headers(), "location"), "http://ds.example/v1/stream/b");
-    });
+    with_config(
+        |config| config.access.required = Some(false),
+        async |server: &Server| {
+            let by_proxies = [("host", "ds.example"), ("x-forwarded-proto", "https, http")];
+            let made = server.call("PUT", "a", &by_proxies, b"").await;
+            assert_eq!(header(made.headers(), "location"), "https://ds.example/v1/stream/a");
+            let made = server.call("PUT", "b", &by_proxies[..1], b"").await;
+            assert_eq!(header(made.headers(), "location"), "http://ds.example/v1/stream/b");
+        },
+    );
 }
 
 #[test]
@@ -586,7 +589,7 @@ fn headers_of(api: &serde_json::Value, asked: &mut BTreeSet<String>, answered: &
 }
 
 #[test]
-fn the_cache_scope_can_be_private() {
+fn only_a_shared_cache_may_reuse_a_read_without_asking() {
     let caching = |cache| {
         with_config(
             |config| config.http.cache = cache,
@@ -607,9 +610,8 @@ fn the_cache_scope_can_be_private() {
         )
     };
     let public = "public, max-age=60, stale-while-revalidate=300";
-    let private = "private, max-age=60, stale-while-revalidate=300";
     assert_eq!(caching(CacheScope::Public), [public, public, "public, no-cache"]);
-    assert_eq!(caching(CacheScope::Private), [private, private, "private, no-cache"]);
+    assert_eq!(caching(CacheScope::Private), ["private, no-cache"; 3]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn a_json_web_token_has_limits_for_the_streams_that_it_may_write() {
     let of = |name| {
         jwt(
             name,
-            &format!("read create:chat/{name}- append:chat/{name}- delete:chat"),
+            &format!("read create:chat/{name}-* append:chat/{name}-* delete:chat"),
         )
     };
     let (ann, bob, service) = (of("ann"), of("bob"), jwt("service", "create append"));
@@ -63,7 +63,7 @@ fn a_token_has_limits_for_the_streams_that_it_names() {
         name: "tenant",
         token: "of the tenant",
         rights: &[Right::Create, Right::Append],
-        on: &["chat/a-".to_owned()],
+        on: &["chat/a-*".to_owned()],
         expires_ms: None,
     };
     with_rules(
@@ -190,12 +190,12 @@ fn all_nodes_together_keep_to_streams_and_stored_bytes_within_a_tenth() {
         name: "tenant",
         token: "of the tenant",
         rights: &[Right::Create, Right::Append],
-        on: &["chat/tenant-".to_owned()],
+        on: &["chat/tenant-*".to_owned()],
         expires_ms: None,
     };
     let tables = [&tenant.to_toml(), "[jwt]\n", "[[bucket]]\nname = \"few\"\n"];
     let rules = tables.map(|table| format!("{table}streams = 60\nstored = \"10000B\"\n"));
-    let ann = jwt("ann", "create:chat/ann- append:chat/ann-");
+    let ann = jwt("ann", "create:chat/ann-* append:chat/ann-*");
     within(async {
         let with_file = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
         let servers = three_in(|| ruled(&rules.concat()), with_file).await;

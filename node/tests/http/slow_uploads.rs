@@ -73,7 +73,7 @@ async fn finish_after(server: &Server, uploads: &[Upload], change: impl FnOnce()
             len => format!("{len:x}\r\n{body}\r\n"),
         };
         let request = format!(
-            "{line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: text/plain\r\n\
+            "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: text/plain\r\n\
              Authorization: Bearer {TOKEN}\r\nTransfer-Encoding: chunked\r\n{headers}\r\n{chunk}"
         );
         let mut connection = server.connect().await;

@@ -265,7 +265,7 @@ fn a_snapshot_is_stored_in_parts_and_read_whole() {
         );
         // Without a content length, the limit is noticed during the upload.
         let mut head = format!(
-            "PUT {} HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n",
+            "PUT {} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n",
             at("snapshot", 11)
         );
         for _ in 0..140 {
@@ -317,7 +317,7 @@ fn an_interrupted_upload_leaves_nothing_behind() {
             groups.view(group).uploads().len()
         };
         let head = format!(
-            "PUT {} HTTP/1.1\r\nHost: x\r\nContent-Length: 10000\r\n\r\n",
+            "PUT {} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10000\r\n\r\n",
             at("snapshot", 4)
         );
         let half = [head.as_bytes(), &[b'x'; 5000][..]].concat();
@@ -355,7 +355,7 @@ fn a_slow_upload_succeeds() {
     with_config(hasty, async |server: &Server| {
         create_ten_bytes(server).await;
         let head = format!(
-            "PUT {} HTTP/1.1\r\nHost: x\r\nContent-Length: 30000\r\nConnection: close\r\n\r\n",
+            "PUT {} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 30000\r\nConnection: close\r\n\r\n",
             at("snapshot", 4)
         );
         let mut stream = server.connect().await;
@@ -553,7 +553,7 @@ fn an_impossible_snapshot_is_refused_before_its_body_is_read() {
             // Refused for its headers: the node neither waits for the body nor sends a 100.
             for more in ["Transfer-Encoding: chunked\r\n", "Content-Length: 1000000\r\n"] {
                 for waits in ["", "Expect: 100-continue\r\n"] {
-                    let head = format!("PUT {path} HTTP/1.1\r\nHost: x\r\n{more}{waits}\r\n");
+                    let head = format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\n{more}{waits}\r\n");
                     let mut connection = server.connect().await;
                     connection.write_all(head.as_bytes()).await.expect("an open connection");
                     if waits.is_empty() && more.starts_with('T') {

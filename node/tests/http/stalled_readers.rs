@@ -118,7 +118,7 @@ fn a_stalled_http1_live_reader_is_disconnected() {
     with_config(one_waiter, async |server: &Server| {
         server.create("s").await;
         let mut reader = server.connect().await;
-        let ask = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: x\r\n\r\n";
+        let ask = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: localhost\r\n\r\n";
         reader.write_all(ask).await.expect("an open connection");
         rt::sleep(Duration::from_millis(100)).await;
         assert_eq!(server.open("s?offset=now&live=sse").await.status(), 503, "it waits");

@@ -215,7 +215,7 @@ fn a_node_whose_start_stalls_is_alive_but_serves_no_request() {
                 ("/v1/stream/a", 503, "no_leader"),
             ] {
                 let mut connection = TcpStream::connect(address).await.unwrap();
-                let request = format!("GET {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
+                let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
                 connection.write_all(request.as_bytes()).await.unwrap();
                 let response = read_until_silence(&mut connection, Duration::from_secs(30)).await;
                 assert!(

@@ -108,7 +108,7 @@ fn live_readers_that_disconnect_at_once_leave_nothing_behind() {
         |config| config.http.max_waiters = READERS as u64,
         async |server: &Server| {
             server.create("s").await;
-            let ask = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: x\r\n\r\n";
+            let ask = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: localhost\r\n\r\n";
             for _ in 0..6 {
                 for _ in 0..READERS {
                     let mut connection = server.connect().await;

@@ -50,7 +50,7 @@ fn an_append_and_its_sse_event_stay_within_their_budget() {
     let (allocations, _) = with_server(async |server: &Server| {
         server.create("s").await;
         let mut reader = server.connect().await;
-        let request = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: test\r\n\r\n";
+        let request = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: localhost\r\n\r\n";
         reader.write_all(request).await.expect("a request");
         read_control_event(&mut reader).await;
         allocations_per_append(server, Some(reader)).await
@@ -82,7 +82,7 @@ fn a_waiting_reader_stays_within_its_budget() {
     let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
     for (live, budget) in [("sse", SSE_BYTES_MAX), ("long-poll", LONG_POLL_BYTES_MAX)] {
         let bytes = bytes_per_reader(&format!(
-            "GET /v1/stream/s?offset=now&live={live} HTTP/1.1\r\nHost: test\r\n\r\n"
+            "GET /v1/stream/s?offset=now&live={live} HTTP/1.1\r\nHost: localhost\r\n\r\n"
         ));
         println!("{live}: {bytes} bytes per reader");
         assert!((1..=budget).contains(&bytes), "{live}: {bytes}");
@@ -92,9 +92,9 @@ fn a_waiting_reader_stays_within_its_budget() {
 #[test]
 fn a_post_follower_needs_about_the_memory_of_a_get_follower() {
     let _alone = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
-    let get = bytes_per_reader("GET /v1/follow?offset=-1&stream=s HTTP/1.1\r\nHost: test\r\n\r\n");
+    let get = bytes_per_reader("GET /v1/follow?offset=-1&stream=s HTTP/1.1\r\nHost: localhost\r\n\r\n");
     let post = bytes_per_reader(
-        "POST /v1/follow HTTP/1.1\r\nHost: test\r\nContent-Length: 22\r\n\r\n{\"streams\":{\"s\":null}}",
+        "POST /v1/follow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 22\r\n\r\n{\"streams\":{\"s\":null}}",
     );
     println!("follow: {get} bytes per reader with GET, {post} with POST");
     assert!((1..=get * 11 / 10).contains(&post), "{post} against {get}");
@@ -125,7 +125,8 @@ fn bytes_per_reader(request: &str) -> usize {
 
 /// Their number, and their bytes.
 async fn allocations_per_append(server: &Server, mut reader: Option<TcpStream>) -> (usize, usize) {
-    let head = "POST /v1/stream/s HTTP/1.1\r\nHost: test\r\nContent-Type: text/plain\r\nContent-Length: 1024\r\n\r\n";
+    let head =
+        "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 1024\r\n\r\n";
     let request = head.to_owned() + &"x".repeat(1024);
     let mut connection = server.connect().await;
     let (mut fewest, mut bytes) = (usize::MAX, usize::MAX);

@@ -15,7 +15,7 @@ const GROWTH_BYTES_MAX: usize = 100;
 /// Opens an event stream, waits for the response, and disconnects.
 async fn open_and_drop(address: &str) {
     let mut connection = TcpStream::connect(address).await.expect("a connection");
-    let ask = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: x\r\n\r\n";
+    let ask = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: localhost\r\n\r\n";
     connection.write_all(ask).await.expect("an open connection");
     let mut head = [0; 12];
     connection.read_exact(&mut head).await.expect("an answer");

@@ -37,7 +37,7 @@ fn a_large_snapshot_is_uploaded_and_read_with_little_memory() {
         let mut most = before;
         // Without a content length; the body is generated as it is sent.
         let mut connection = server.connect().await;
-        let head = format!("PUT {path} HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n");
+        let head = format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n");
         connection.write_all(head.as_bytes()).await.expect("an open connection");
         for number in 0..PIECES {
             let size = format!("{PIECE_BYTES:x}\r\n");

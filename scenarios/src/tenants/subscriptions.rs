@@ -26,7 +26,7 @@ const CLAIMS_MAX: usize = 20;
 /// The rules with the worker's token, for subscriptions whose ids begin with `prefix`.
 fn rules_with_worker(prefix: &str, token: &str, [subscriptions, links]: [usize; 2]) -> String {
     let rights = [Right::Subscribe, Right::Read, Right::Append];
-    let on = [format!("__ds/{prefix}"), "feed/".to_owned()];
+    let on = [format!("__ds/{prefix}*"), "feed/".to_owned()];
     token_rule("worker", token, &rights, &on, None) + &format!("subscriptions = {subscriptions}\nlinks = {links}\n")
 }
 

@@ -319,14 +319,6 @@ fn another_server_is_read_by_its_own_offsets_and_gets_no_token() {
         assert_eq!(server.succeed("read logs/a", b"").await, b"1\n22\n333\n");
         let requests = other.requests();
         assert!(requests[4].starts_with("get /logs/a?offset=x ") && !requests.concat().contains("secret"));
-
-        let (plain, tls) = (server.base(), server.base().replace("http", "https"));
-        for line in [format!("read {plain}/logs/a"), format!("read logs/a --url {plain}")] {
-            for (home, warns) in [(&tls, true), (&plain, false)] {
-                let read = run_with_token(home, Some("secret"), &line, b"", Output::default()).await;
-                assert_eq!(read.err.contains("without encryption"), warns, "{line}: {}", read.err);
-            }
-        }
     });
 }
 

@@ -43,19 +43,19 @@ fn scopes(flags: &str) -> Result<(Vec<String>, Vec<String>), String> {
 }
 
 #[test]
-fn a_prefix_that_ends_inside_a_segment_causes_a_warning() {
+fn scopes_are_stored_as_they_are_written() {
     let table = [
         ("--on chat", "chat", None),
         ("--on chat/room-1/", "chat/room-1/", None),
-        ("--on chat/*", "chat/", None),
-        ("--on chat/room-*", "chat/room-", None),
+        ("--on chat/*", "chat/*", None),
+        ("--on chat/room-*", "chat/room-*", None),
         ("--on =inbox/ann", "=inbox/ann", None),
         (
             "--on all/ --stream inbox/ann --stream hello",
             "all/ =inbox/ann =_default/hello",
             None,
         ),
-        ("--on inbox/ann", "inbox/ann", Some("--stream inbox/ann")),
+        ("--on inbox/ann", "inbox/ann", None),
         ("--on chat --rights operate", "chat", Some("whole cluster")),
     ];
     for (flags, expected, warning) in table {
@@ -72,10 +72,10 @@ fn other_wildcards_and_lists_are_rejected_with_the_correct_spelling() {
         ("--on *", "omit --on"),
         ("--on all", "omit --on"),
         ("--on chat,logs", "--on chat --on logs"),
-        ("--on chat/*/log", "wildcards are not supported"),
+        ("--on chat/*/log", "a wildcard can only end a prefix"),
         ("--on users/{sub}/", "[[jwt.rule]]"),
-        ("--on =chat/*", "write --on chat/"),
-        ("--stream chat/*", "write --on chat/"),
+        ("--on =chat/*", "write --on chat/*"),
+        ("--stream chat/*", "write --on chat/*"),
         ("--stream a/b,c/d", "--stream a/b --stream c/d"),
         ("--stream chat/", "not a stream name"),
     ];
@@ -148,7 +148,8 @@ fn a_listed_expiry_can_be_given_to_another_token() {
     assert_eq!(expiries(), [time.as_str(); 2]);
 
     for (text, expected) in [("2026-07-01T01:00+0100", 1_782_864_000), ("90", 1090), ("1500ms", 1001)] {
-        let TokenCommand::Sign(args) = parse(&format!("sign --expires {text} --key"), path) else {
+        let TokenCommand::Sign(args) = parse(&format!("sign --issuer i --audience a --expires {text} --key"), path)
+        else {
             panic!("another command");
         };
         assert_eq!(args.claims(1000)["exp"], expected, "{text}");
@@ -175,8 +176,8 @@ fn a_signed_token_is_accepted_with_the_same_secret() {
     assert!(grant.allows(Right::Read, Target::Stream { bucket, name }));
     assert!(grant.allows(Right::Metrics, Target::Any));
 
-    let error = run("sign --secret-file", file("short").path()).expect_err("a short secret");
+    let error = run("sign --issuer i --audience a --secret-file", file("short").path()).expect_err("a short secret");
     assert!(error.contains("at least 32"), "{error}");
-    let error = run("sign --key", file(secret).path()).expect_err("not a key");
+    let error = run("sign --issuer i --audience a --key", file(secret).path()).expect_err("not a key");
     assert!(error.contains("PEM private key") && !error.contains(secret), "{error}");
 }

@@ -105,7 +105,7 @@ error_codes! {
     WebhookUrlRejected = 400 "WEBHOOK_URL_REJECTED",
     /// the token is missing, unknown, invalid, expired or revoked; or a required client certificate is missing
     Unauthorized = 401 "unauthorized",
-    /// replaces `forbidden`, `origin_not_allowed` and `local_only` for a producer append, where clients take any 403 for a stale epoch
+    /// replaces `forbidden`, `origin_not_allowed` and `local_only` for a producer append, where clients take any 403 for a stale epoch; the field `cause` has that code
     InsufficientScope = 401 "insufficient_scope",
     /// `Authorization` does not hold a wake token of this subscription
     TokenInvalid = 401 "TOKEN_INVALID",

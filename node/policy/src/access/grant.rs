@@ -223,7 +223,7 @@ mod tests {
     fn a_right_covers_its_streams_only() {
         let stream = |bucket, prefix| Target::Streams { bucket, prefix };
         let room = grant(&[
-            (Right::Read, "chat/room-"),
+            (Right::Read, "chat/room-*"),
             (Right::Append, "chat"),
             (Right::Read, "logs"),
         ]);

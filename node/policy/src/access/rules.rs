@@ -342,7 +342,7 @@ mod tests {
     #[test]
     fn a_file_has_tokens_and_limits() {
         let text = format!(
-            "\u{feff}{TOKEN}rights = [\"read\", \"Append\"]\r\non = [\"chat/room-\"]\r\nexpires = 2027-01-01T00:00:00Z\r\n\
+            "\u{feff}{TOKEN}rights = [\"read\", \"Append\"]\r\non = [\"chat/room-*\"]\r\nexpires = 2027-01-01T00:00:00Z\r\n\
              bytes_per_second = \"1MiB\"\n[anonymous]\nrights = [\"read\"]\non = [\"public\"]\n\
              [[bucket]]\nname = \"chat\"\nstreams = 10\nstored = \"1GiB\"\n[jwt]\nreaders = 3\n"
         );
@@ -365,11 +365,11 @@ mod tests {
 
     #[test]
     fn subscribe_takes_the_scopes_of_subscriptions_and_other_rights_those_of_streams() {
-        let text = format!("{TOKEN}on = [\"chat\", \"__ds/chat-\"]\nrights = [\"read\", \"subscribe\"]");
+        let text = format!("{TOKEN}on = [\"chat\", \"__ds/chat-*\"]\nrights = [\"read\", \"subscribe\"]");
         let rules = Rules::parse(&text).expect("valid rules");
         let permissions: Vec<String> = rules.tokens()[0].1.permissions().collect();
-        assert_eq!(permissions, ["read:chat", "subscribe:__ds/chat-"]);
-        for (on, right) in [("chat", "subscribe"), ("__ds/chat-", "read")] {
+        assert_eq!(permissions, ["read:chat", "subscribe:__ds/chat-*"]);
+        for (on, right) in [("chat", "subscribe"), ("__ds/chat-*", "read")] {
             let error = Rules::parse(&format!("{TOKEN}on = [{on:?}]\nrights = [{right:?}]")).expect_err(on);
             assert!(error.to_string().contains(&format!("no scope for {right}")), "{error}");
         }

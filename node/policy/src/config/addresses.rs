@@ -70,7 +70,8 @@ mod tests {
             .iter()
             .chain(flags)
             .map(|(flag, value)| (*flag, (*value).to_owned()));
-        Config::read(None, [], &Overrides(flags.collect())).ok()
+        let open = [("HOLDFAST_ACCESS_REQUIRED".to_owned(), "false".to_owned())];
+        Config::read(None, open, &Overrides(flags.collect())).ok()
     }
 
     #[test]

@@ -141,7 +141,7 @@ fn a_long_message_is_sent_in_bounded_frames() {
         for envelope in [false, true] {
             let mut connection = server.connect().await;
             let request =
-                format!("GET /v1/follow?stream=s/a&offset=-1&envelope={envelope} HTTP/1.1\r\nHost: x\r\n\r\n");
+                format!("GET /v1/follow?stream=s/a&offset=-1&envelope={envelope} HTTP/1.1\r\nHost: localhost\r\n\r\n");
             connection.write_all(request.as_bytes()).await.expect("sent");
             let mut received = String::new();
             while !received.contains("end\"") {
@@ -177,7 +177,7 @@ fn stalled_and_half_closed_clients_are_released() {
         until_released(server).await;
 
         let mut connection = server.connect().await;
-        let request = b"GET /v1/follow?prefix=s/&offset=now HTTP/1.1\r\nHost: x\r\n\r\n";
+        let request = b"GET /v1/follow?prefix=s/&offset=now HTTP/1.1\r\nHost: localhost\r\n\r\n";
         connection.write_all(request).await.expect("sent");
         connection.shutdown().await.expect("half-closed");
         let mut received = String::new();

@@ -306,8 +306,8 @@ fn a_closed_connection_frees_its_reader_before_the_next_heartbeat() {
             format!("Content-Length: 15\r\n\r\n{body}"),
             format!("Transfer-Encoding: chunked\r\n\r\nF\r\n{body}\r\n0\r\n\r\n"),
         ] {
-            let requests =
-                ["false", "sse"].map(|live| format!("POST /v1/follow?live={live} HTTP/1.1\r\nHost: x\r\n{rest}"));
+            let requests = ["false", "sse"]
+                .map(|live| format!("POST /v1/follow?live={live} HTTP/1.1\r\nHost: localhost\r\n{rest}"));
             let received = server.raw(requests.concat().as_bytes(), Duration::from_secs(1)).await;
             assert_eq!(received.matches("event: data").count(), 2, "{received}");
             rt::timeout(Duration::from_secs(1), until_released(server))

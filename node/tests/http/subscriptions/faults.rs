@@ -202,7 +202,7 @@ fn a_group_with_too_many_commands_in_flight_rejects_claims_and_delays_links() {
 #[test]
 fn a_subscription_is_not_created_while_its_quota_cannot_be_counted() {
     with_rules("[jwt]\nsubscriptions = 2\n", async |server, index| {
-        let ann = jwt("ann", "subscribe:__ds/ann- read append");
+        let ann = jwt("ann", "subscribe:__ds/ann-* read append");
         let config = pull_wake(json!({ "streams": ["a"] }));
         // The first read is that of the subscription itself, and the others list those of the tenant.
         for spared in [0, 1] {

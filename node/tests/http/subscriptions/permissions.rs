@@ -12,7 +12,7 @@ use crate::{
 #[test]
 fn subscribe_is_checked_before_any_lookup() {
     with_rules("", async |server: &Server| {
-        let token = jwt("ann", "subscribe:__ds/chat- read append");
+        let token = jwt("ann", "subscribe:__ds/chat-* read append");
         let body = pull_wake(json!({ "streams": ["a"], "worker": "w" }));
         let table = [
             ("GET", "", 404),

@@ -12,7 +12,7 @@ use crate::{
 #[test]
 fn a_tenant_has_its_own_quota_of_subscriptions_and_links() {
     with_rules("[jwt]\nsubscriptions = 2\nlinks = 3\n", async |server: &Server| {
-        let [ann, bob] = ["ann", "bob"].map(|name| jwt(name, &format!("subscribe:__ds/{name}- read append")));
+        let [ann, bob] = ["ann", "bob"].map(|name| jwt(name, &format!("subscribe:__ds/{name}-* read append")));
         let config = pull_wake(json!({ "streams": ["a"] }));
         let ids = ["ann-1", "ann-2", "ann-3", "ann-4"];
         let replies = join_all(ids.map(|id| call_as(server, &ann, "PUT", id, &config))).await;

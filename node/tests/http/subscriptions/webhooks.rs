@@ -287,6 +287,7 @@ fn urls_start_with_the_public_url_or_that_of_the_request() {
     let jwks_url = |public_url: Option<&str>| {
         let configure = |config: &mut node::config::Config| {
             admit_loopback(config);
+            config.access.required = Some(false);
             config.subscriptions.public_url = public_url.map(str::to_owned);
         };
         with_config(configure, async |server: &Server| {

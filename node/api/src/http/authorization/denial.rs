@@ -65,7 +65,8 @@ pub(in crate::http) fn avoid_forbidden(error: ApiError) -> ApiError {
         return error;
     }
     let has_challenge = error.headers.iter().any(|(name, _)| name == header::WWW_AUTHENTICATE);
-    let error = error.with_code(ErrorCode::InsufficientScope);
+    let cause = error.code;
+    let error = error.with_code(ErrorCode::InsufficientScope).with_field("cause", cause);
     match has_challenge {
         true => error,
         false => error.with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE)),

@@ -70,7 +70,8 @@ fn scopes_come_from_the_configured_claims() {
 #[test]
 fn a_misspelled_scope_grants_nothing_more_and_is_explained() {
     let table = [
-        ("", "read:chat/*", "write read:chat/"),
+        ("", "read:chat/**", "write read:chat/*"),
+        ("", "read:chat/room-", "write \"chat/room-*\""),
         ("", "read:*", "for all streams, write read;"),
         ("", "read:all", "for all streams, write read;"),
         ("", "read:chat,logs", "read:chat read:logs"),
@@ -224,15 +225,12 @@ fn unsafe_secrets_are_rejected() {
 fn unsafe_settings_cause_warnings() {
     let rule = "[[jwt.rule]]\nwhen = 'authenticated'\non = 'all'\nrights = ['read']";
     let keys = |location: &str| format!("jwt_keys = '{location}'\n{CHECKED}");
-    let table: [(String, &str, &[&str]); 8] = [
+    let table: [(String, &str, &[&str]); 5] = [
         ("rules = 'a'".to_owned(), "", &[]),
         ("rules = 'a'".to_owned(), rule, &["no effect"]),
-        ("jwt_keys = 'a'".to_owned(), rule, &["jwt_audience", "jwt_issuer"]),
-        ("jwt_secret = '$A'\njwt_issuer = 'a'".to_owned(), "", &["jwt_audience"]),
         (keys("https://issuer/keys"), "", &[]),
         (keys("http://127.0.0.1:1/keys"), "", &[]),
         (keys("http://[::1]:1/keys"), "", &[]),
-        (keys("http://issuer/keys"), "", &["plain HTTP"]),
     ];
     for (settings, rules, expected) in table {
         let warnings = configured(&format!("[access]\n{settings}"), rules).warnings();

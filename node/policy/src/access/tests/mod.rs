@@ -132,7 +132,7 @@ fn signer(key: &str) -> SigningKey {
 
 /// Adds an expiry time, unless the claims have one.
 fn valid(claims: Value) -> Value {
-    with(&json!({ "exp": NOW + 100 }), claims)
+    with(&json!({ "exp": NOW + 100, "iss": "tests", "aud": "tests" }), claims)
 }
 
 fn sign(key: &str, key_id: Option<&str>, claims: Value) -> String {
@@ -159,9 +159,17 @@ fn configured(section: &str, rules: &str) -> Access {
     access
 }
 
-/// Accepts tokens that are signed with [`SECRET`].
+/// Accepts tokens that are signed with [`SECRET`]. Unless `settings` has an issuer, it is that of [`valid`].
 fn with_secret(settings: &str, rules: &str) -> Access {
-    configured(&format!("[access]\njwt_secret = \"$SECRET\"\n{settings}"), rules)
+    let checked = if settings.contains("jwt_issuer") {
+        ""
+    } else {
+        "jwt_issuer = 'tests'\njwt_audience = 'tests'"
+    };
+    configured(
+        &format!("[access]\njwt_secret = \"$SECRET\"\n{checked}\n{settings}"),
+        rules,
+    )
 }
 
 fn with_keys(keys: &str) -> Access {

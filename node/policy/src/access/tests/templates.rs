@@ -70,11 +70,12 @@ fn placeholders_work_in_buckets_and_with_nested_claims() {
         ("{t}", json!({ "t": "acme" }), "read:acme"),
         ("{t}/", json!({ "t": "_default" }), ""),
         ("{t}", json!({ "t": "__ds" }), ""),
+        ("u/{sub}", json!({ "sub": "a*" }), "read:=u/a* read:u/a*/"),
         ("={t}", json!({ "t": "a" }), "read:=_default/a"),
         (
-            "t-{t}/u/{sub}.d/log-",
+            "t-{t}/u/{sub}.d/log-*",
             json!({ "t": "a", "sub": "b" }),
-            "read:t-a/u/b.d/log-",
+            "read:t-a/u/b.d/log-*",
         ),
         ("o/{org.id}/", json!({ "org": { "id": "a" } }), "read:o/a/"),
         (
@@ -99,8 +100,8 @@ fn only_subscribe_takes_the_scopes_of_subscriptions() {
     assert_eq!(granted(rules, json!({ "id": "ann" })), expected);
     let expected = "read:users/__ds/ subscribe:=__ds/inbox-__ds";
     assert_eq!(granted(rules, json!({ "id": "__ds" })), expected);
-    let scope = "read:__ds/a subscribe:chat subscribe:__ds/chat-";
-    assert_eq!(granted("", json!({ "scope": scope })), "subscribe:__ds/chat-");
+    let scope = "read:__ds/a subscribe:chat subscribe:__ds/chat-*";
+    assert_eq!(granted("", json!({ "scope": scope })), "subscribe:__ds/chat-*");
 }
 
 #[test]
@@ -135,10 +136,10 @@ fn a_rule_applies_only_if_all_conditions_hold() {
 fn an_ambiguous_rule_is_rejected_with_the_correct_spelling() {
     let on = |template: &str| rule("'authenticated'", &format!("['{template}']"));
     let table = [
-        (on("users/{sub}"), "\"users/{sub}/\""),
-        (on("users/{sub}-"), "every longer claim value"),
+        (on("users/{sub}*"), "\"users/{sub}/\""),
+        (on("users/{sub}-*"), "every longer claim value"),
         (on("users/{a}-{b}/"), "two placeholders"),
-        (on("users/{sub}/*"), "write \"users/{sub}/\""),
+        (on("users/{sub}/**"), "write \"users/{sub}/*\""),
         (on("*"), "on = \"all\""),
         (on("a/{sub}/,b"), "separately"),
         (on("users/${sub}/"), "{CLAIM}"),

@@ -144,7 +144,10 @@ fn revocations_outlast_several_rollbacks() {
             assert_eq!(ask(&server, OPERATOR, "POST", "/cluster/backup", b"").await.0, 200);
             end(vec![server]).await;
             let node = empty();
-            let found = prepare(&node, request(at(early_ms)), &mut ()).await.unwrap();
+            let (disk, cold) = (node.disk.clone(), store.clone());
+            let found = Box::pin(restore::prepare(&config, disk, cold, request(at(early_ms)), &mut ()))
+                .await
+                .unwrap();
             assert_eq!(found.revocations, Some(revoked.len()));
             // Like the other members, this one must then learn them from the register.
             node.disk.remove("revocations").await.unwrap();
