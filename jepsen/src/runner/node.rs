@@ -30,6 +30,8 @@ keep_entries = 100
 hold_bytes = "1MiB"
 [subscriptions]
 webhook_networks = ["127.0.0.1/32"]
+[access]
+required = false
 "#;
 
 /// See the [module](self).

@@ -22,7 +22,9 @@ pub(super) fn check(head: &Parts, is_listed: impl Fn(&str) -> bool) -> Result<()
 
 fn foreign_cause(head: &Parts, is_listed: impl Fn(&str) -> bool) -> Option<&'static str> {
     let headers = &head.headers;
-    let is_own = |host: &HeaderValue| Authority::try_from(host.as_bytes()).is_ok_and(|host| is_own_host(&host));
+    let is_own = |host: &HeaderValue| {
+        host.is_empty() || Authority::try_from(host.as_bytes()).is_ok_and(|host| is_own_host(&host))
+    };
     // A page whose name resolves to 127.0.0.1 is of the same origin as this node, and differs only by this name.
     if !head.uri.authority().is_none_or(is_own_host) || !headers.get_all(header::HOST).iter().all(is_own) {
         return Some("the request names another host than localhost");

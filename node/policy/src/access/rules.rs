@@ -428,7 +428,7 @@ mod tests {
     #[test]
     fn wildcards_keep_their_literal_meaning_and_cause_a_warning() {
         let table = [
-            ("chat/*", "write \"chat/\""),
+            ("chat/**", "write \"chat/*\""),
             ("*", "write on = \"all\""),
             ("all", "write on = \"all\""),
             ("chat,logs", "\"chat\", \"logs\""),

@@ -22,6 +22,8 @@ long_poll_timeout = "20s"
 max_body = "32MiB"
 [cold]
 backend = "none"
+[access]
+required = false
 "#;
 
 /// The configuration without any settings.
@@ -324,6 +326,7 @@ fn a_file_of_ursula_is_translated() {
 #[test]
 fn the_peers_in_a_file_of_ursula_become_the_cluster() {
     let text = r#"
+        access.required = false
         [server]
         listen = "0.0.0.0:4437"
         [runtime]
