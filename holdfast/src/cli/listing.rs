@@ -30,12 +30,9 @@ pub(super) struct ListArgs {
     /// Bucket name, optionally followed by a prefix, such as chat, chat/room-1/ or chat/room-*. Default: _default, which has the
     /// streams without a slash in their names.
     bucket: Option<String>,
-    /// List the streams of all buckets that the access token may read, as BUCKET/NAME.
+    /// List the streams of all buckets that the access token may read.
     #[arg(long, short = 'a', conflicts_with = "bucket")]
     all: bool,
-    /// Print BUCKET/NAME, which the other commands take, instead of the name within the bucket.
-    #[arg(long)]
-    full_names: bool,
     #[command(flatten)]
     listing: Listing,
 }
@@ -51,19 +48,10 @@ pub(super) async fn streams(server: &Server, args: ListArgs, io: &mut IoStreams)
     if is_all {
         return all_streams(server, listing, io).await;
     }
-    // The danger is a pipe into another command.
-    let mut may_warn = !server.json && !io.prints_to_terminal();
-    let print_entry = |entry: Value, io: &mut IoStreams| {
-        if args.full_names {
-            return print_full(server, bucket, entry, io);
-        }
-        let is_ambiguous = bucket != DEFAULT_BUCKET || name(&entry).is_some_and(|name| name.contains('/'));
-        if is_ambiguous && std::mem::take(&mut may_warn) {
-            io.warn(
-                "these names lack their bucket, so `stream rm` would take them for other streams; add --full-names",
-            );
-        }
-        print(server, &entry, io)
+    let print_entry = |entry: Value, io: &mut IoStreams| match name(&entry) {
+        // Such a name is complete without its bucket.
+        Some(name) if path.is_none() && !server.json && !name.contains('/') => print_stream_name(name, io),
+        _ => print_full(server, bucket, entry, io),
     };
     let listed = streams_of(server, bucket, &listing, io, print_entry).await;
     if path.is_none() {
@@ -190,17 +178,21 @@ fn print(server: &Server, entry: &Value, io: &mut IoStreams) -> Result<(), Failu
 /// As [`print()`], with the bucket.
 fn print_full(server: &Server, bucket: &str, mut entry: Value, io: &mut IoStreams) -> Result<(), Failure> {
     if let Some(name) = name(&entry).filter(|_| !server.json) {
-        let name = format!("{bucket}/{name}");
-        // Scripts pass these names to other commands, which take a path, but no escape sequence.
-        return match name.contains(is_bidi_control) {
-            true => io.print(target::stream_path(&name)),
-            false => io.print(name),
-        };
+        return print_stream_name(&format!("{bucket}/{name}"), io);
     }
     if let Some(fields) = entry.as_object_mut() {
         fields.insert("bucket_id".to_owned(), bucket.into());
     }
     io.print(entry)
+}
+
+/// Scripts pass these names to other commands, which take a path, but no escape sequence. A shell's `read` drops the
+/// spaces around a name, and so would make it that of another stream.
+fn print_stream_name(name: &str, io: &mut IoStreams) -> Result<(), Failure> {
+    match name.contains(is_bidi_control) || name.trim() != name {
+        true => io.print(target::stream_path(name)),
+        false => io.print(name),
+    }
 }
 
 impl Listing {

@@ -208,7 +208,7 @@ enum StreamCommand {
     /// Delete a stream, or all streams with a prefix.
     #[command(visible_alias = "delete")]
     Rm(remove::RemoveArgs),
-    /// List the streams of one bucket, or with --all of every bucket.
+    /// List the streams of one bucket, or with --all of every bucket, by the names that the other commands take.
     #[command(visible_alias = "list")]
     Ls(listing::ListArgs),
     /// Print the metadata of a stream.
@@ -367,11 +367,6 @@ pub(crate) struct IoStreams {
 }
 
 impl IoStreams {
-    /// Whether a person reads standard output. Progress is shown exactly if only that is redirected.
-    fn prints_to_terminal(&self) -> bool {
-        self.is_interactive && !self.show_progress
-    }
-
     /// Writes a line to standard output. It must not be stream data, which is never escaped.
     fn print(&mut self, line: impl std::fmt::Display) -> Result<(), Failure> {
         writeln!(Escaping(&mut self.stdout), "{line}").map_err(Failure::local)

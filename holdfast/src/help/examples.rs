@@ -12,7 +12,7 @@ const EXAMPLES: [(&str, &str); 10] = [
     ),
     ("stream read", "holdfast stream read chat/1"),
     ("stream tail", "holdfast stream tail chat/1 -n 10"),
-    ("stream ls", "holdfast stream ls chat --full-names"),
+    ("stream ls", "holdfast stream ls chat"),
     ("stream rm", "holdfast stream rm chat/1"),
     (
         "subscription create",

@@ -30,7 +30,7 @@ fn an_archive_is_piped_and_a_damaged_one_is_imported_only_on_request() {
                 "chat/b: the archive is corrupt",
             )
             .await;
-        assert_eq!(server.succeed("ls rest", b"").await, b"a\n");
+        assert_eq!(server.succeed("ls rest", b"").await, b"rest/a\n");
 
         let repaired = server.run("import - --salvage --archive -", &archive).await;
         assert_eq!(repaired.code, 1);

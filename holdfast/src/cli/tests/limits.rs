@@ -59,7 +59,7 @@ fn each_command_needs_only_its_own_permission() {
                     assert_eq!(run("read", command).await, stored, "{command}");
                 }
                 run("read", "info STREAM").await;
-                assert_eq!(run("read", "ls logs/app/").await, format!("app/{kind}\n"));
+                assert_eq!(run("read", "ls logs/app/").await, format!("logs/app/{kind}\n"));
                 assert_eq!(run("read", "bucket list").await, "logs\n");
                 run("delete", "rm STREAM").await;
             }

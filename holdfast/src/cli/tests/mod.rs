@@ -285,9 +285,9 @@ fn the_streams_of_a_bucket_are_listed_one_per_line() {
             server.succeed(&format!("create {name}"), b"").await;
         }
         let table = [
-            ("ls chat", "a\nab\nb\n"),
-            ("ls chat --prefix a", "a\nab\n"),
-            ("ls chat --limit 2", "a\nab\n"),
+            ("ls chat", "chat/a\nchat/ab\nchat/b\n"),
+            ("ls chat --prefix a", "chat/a\nchat/ab\n"),
+            ("ls chat --limit 2", "chat/a\nchat/ab\n"),
             ("ls", "other\n"),
         ];
         for (line, expected) in table {

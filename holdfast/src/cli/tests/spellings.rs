@@ -50,9 +50,9 @@ fn a_trailing_wildcard_is_a_prefix() {
             server.succeed(&format!("create {name} -t json"), b"").await;
         }
         for (line, expected) in [
-            ("ls rooms/*", "a1\nb\n"),
-            ("ls rooms/a*", "a1\n"),
-            ("ls rooms --prefix a*", "a1\n"),
+            ("ls rooms/*", "rooms/a1\nrooms/b\n"),
+            ("ls rooms/a*", "rooms/a1\n"),
+            ("ls rooms --prefix a*", "rooms/a1\n"),
             ("ls *", "_default/other\nrooms/a1\nrooms/b\n"),
             ("bucket list --prefix ro*", "rooms\n"),
         ] {
@@ -94,5 +94,21 @@ fn a_list_without_a_bucket_says_that_there_are_others() {
         let entry = server.succeed("ls --all --prefix b --json", b"").await;
         let entry: serde_json::Value = serde_json::from_slice(&entry).unwrap();
         assert_eq!([&entry["bucket_id"], &entry["stream_id"]], ["rooms", "b"]);
+    });
+}
+
+#[test]
+fn a_listed_name_means_the_listed_stream_to_other_commands() {
+    with_server(async |server| {
+        for name in ["chat/1", "staging/chat/1", "staging/a%20", "_default/chat/1", "plain"] {
+            server.http(&format!("PUT {name}"), "").await;
+        }
+        for list in ["ls staging", "ls"] {
+            let names = String::from_utf8(server.succeed(list, b"").await).unwrap();
+            for name in names.lines() {
+                server.succeed(&format!("rm {}", name.trim()), b"").await;
+            }
+        }
+        assert_eq!(server.succeed("ls --all", b"").await, b"chat/1\n");
     });
 }

@@ -291,7 +291,7 @@ fn an_archive_carries_streams_and_subscriptions() {
             "copied 1 stream",
         )
         .await;
-        assert_eq!(old.succeed("ls back --full-names", b"").await, b"back/x-ork\n");
+        assert_eq!(old.succeed("ls back", b"").await, b"back/x-ork\n");
     });
 }
 
@@ -328,7 +328,6 @@ fn a_prefix_is_deleted_only_after_confirmation() {
         for name in ["staging/users/1", "staging/users/2", "staging/x", "users/1"] {
             server.http(&format!("PUT {name}"), "").await;
         }
-        server.expect("ls staging", b"", 0, "--full-names").await;
         let names = server.succeed("rm --prefix staging/u --dry-run", b"").await;
         assert_eq!(names, b"staging/users/1\nstaging/users/2\n");
         server

@@ -59,14 +59,3 @@ fn follow_warns_only_of_the_failures_that_it_has_read() {
         });
     }
 }
-
-#[test]
-fn a_list_warns_of_short_names_only_if_another_command_may_get_them() {
-    with_server(async |server| {
-        server.succeed("create chat/a", b"").await;
-        let screen = Output::default();
-        assert_eq!(run_at_terminal(server, "ls chat", &screen).await, 0);
-        assert_eq!(screen.text(), "a\n");
-        server.expect("ls chat", b"", 0, "--full-names").await;
-    });
-}
