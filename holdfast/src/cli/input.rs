@@ -120,7 +120,7 @@ pub(super) struct Format {
     /// Whether the stream is meant to hold UTF-8.
     pub(super) is_utf8: bool,
     pub(super) lines: bool,
-    pub(super) keep_newlines: bool,
+    pub(super) strip_newlines: bool,
     pub(super) split_arrays: bool,
 }
 
@@ -130,14 +130,8 @@ pub(super) struct Chunk {
     pub(super) body: Bytes,
     /// With `--lines`, its line number, from 1.
     pub(super) line: Option<u64>,
-    pub(super) caveat: Option<Caveat>,
-}
-
-/// A default that stores a line differently than its author may expect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Caveat {
-    LineBreakDropped,
-    ArrayIsOneMessage,
+    /// Whether the line is a JSON array that becomes one message.
+    pub(super) is_wrapped: bool,
 }
 
 impl Chunk {
@@ -203,36 +197,34 @@ impl Input {
                     self.count, self.whole_bytes_max
                 )));
             }
-            let (body, caveat) = match self.format.split {
+            let (body, is_wrapped) = match self.format.split {
                 Split::Json => self.json_line(&line),
-                _ if self.format.keep_newlines => (line, None),
-                _ => {
-                    let content = without_line_break(&line);
-                    let has_lost_any = content.len() < line.len() || self.count > 1;
-                    (content.to_vec(), has_lost_any.then_some(Caveat::LineBreakDropped))
-                }
+                _ if self.format.strip_newlines => (without_line_break(&line).to_vec(), false),
+                _ if line.ends_with(b"\n") => (line, false),
+                // The first line of the next run would continue it.
+                _ => ([&line[..], b"\n"].concat(), false),
             };
             if !body.is_empty() {
                 return Ok(Some(Chunk {
                     body: body.into(),
                     line: Some(self.count),
-                    caveat,
+                    is_wrapped,
                 }));
             }
         }
     }
 
-    /// The body for a line of JSON; empty for a blank line. Messages need no separator, so the line break is dropped.
-    fn json_line(&self, line: &[u8]) -> (Vec<u8>, Option<Caveat>) {
+    /// The body for a line of JSON, which is empty for a blank line, and whether it wraps an array. Messages need no separator, so the line break is dropped.
+    fn json_line(&self, line: &[u8]) -> (Vec<u8>, bool) {
         let value = without_bom(line).trim_ascii();
         if value.is_empty() {
-            return (Vec::new(), None);
+            return (Vec::new(), false);
         }
         // The server unwraps one array. Wrapping must not turn an invalid line such as `[1],[2]` into a valid body.
         if !self.format.split_arrays && value.starts_with(b"[") && serde_json::from_slice::<IgnoredAny>(value).is_ok() {
-            return ([b"[", value, b"]"].concat(), Some(Caveat::ArrayIsOneMessage));
+            return ([b"[", value, b"]"].concat(), true);
         }
-        (without_line_break(line).to_vec(), None)
+        (without_line_break(line).to_vec(), false)
     }
 
     /// A full chunk, or what is left.
@@ -262,7 +254,7 @@ impl Input {
         Ok((!chunk.is_empty()).then(|| Chunk {
             body: chunk.into(),
             line: None,
-            caveat: None,
+            is_wrapped: false,
         }))
     }
 
@@ -270,8 +262,7 @@ impl Input {
     fn count_and_check(&mut self, read: &[u8]) -> Result<(), Failure> {
         self.count += 1;
         // Binary data can begin with the bytes of a byte order mark, but a line of UTF-16 also has NUL bytes.
-        let loses_bytes = self.format.lines && !self.format.keep_newlines;
-        let is_checked = self.count == 1 && (self.format.is_utf8 || loses_bytes && read.contains(&0));
+        let is_checked = self.count == 1 && (self.format.is_utf8 || self.format.lines && read.contains(&0));
         match wide_encoding(read).filter(|_| is_checked) {
             Some(name) => Err(Failure::refused(
                 "input_encoding",
@@ -322,7 +313,7 @@ mod tests {
             split,
             is_utf8: false,
             lines: false,
-            keep_newlines: false,
+            strip_newlines: false,
             split_arrays: false,
         }
     }

@@ -325,13 +325,12 @@ impl ViewArgs {
 struct AppendArgs {
     #[arg(help = STREAM_HELP)]
     stream: String,
-    /// Append each line as soon as it is read, without its line break (see --keep-newlines). On a JSON stream, each line is one message,
-    /// as read prints it.
+    /// Append each line as soon as it is read. On a JSON stream, each line is one message, as read prints it.
     #[arg(long)]
     lines: bool,
-    /// With --lines: preserve line breaks and empty lines. A JSON stream stores neither.
+    /// With --lines: drop line breaks and empty lines, so that a read returns the lines joined, as the tokens of a text.
     #[arg(long, requires = "lines")]
-    keep_newlines: bool,
+    strip_newlines: bool,
     /// With --lines on a JSON stream: store each element of a line that is an array as a message.
     #[arg(long, requires = "lines")]
     split_arrays: bool,

@@ -2,10 +2,7 @@
 
 use http::HeaderMap;
 
-use super::{
-    IoStreams,
-    input::{Caveat, Chunk},
-};
+use super::{IoStreams, input::Chunk};
 use crate::units::counted;
 
 /// How many bytes, or appends, are acknowledged between two progress reports.
@@ -59,7 +56,7 @@ pub(super) struct Progress {
     pub(super) last: HeaderMap,
     /// The chunk whose append ended the run.
     pub(super) failed: Option<Chunk>,
-    /// The warning about the first caveat.
+    /// The warning about the first line that is an array.
     pub(super) warning: Option<String>,
     /// With `--json`, the warning is part of the result instead.
     prints_warning: bool,
@@ -100,17 +97,12 @@ impl Progress {
     }
 
     fn warn_once(&mut self, chunk: &Chunk, io: &mut IoStreams) {
-        let (Some(caveat), Some(line), None) = (chunk.caveat, chunk.line, &self.warning) else {
+        let (true, Some(line), None) = (chunk.is_wrapped, chunk.line, &self.warning) else {
             return;
         };
-        let warning = match caveat {
-            Caveat::LineBreakDropped => {
-                "--lines drops line breaks and empty lines, so a read returns the lines joined; add --keep-newlines to store them".to_owned()
-            }
-            Caveat::ArrayIsOneMessage => format!(
-                "line {line} is an array, and each such line is stored as one message; add --split-arrays to store each element as a message"
-            ),
-        };
+        let warning = format!(
+            "line {line} is an array, and each such line is stored as one message; add --split-arrays to store each element as a message"
+        );
         if self.prints_warning {
             self.clear(io);
             io.warn(&warning);

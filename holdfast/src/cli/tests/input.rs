@@ -37,19 +37,14 @@ fn an_array_that_is_split_is_reported_with_its_messages() {
 }
 
 #[test]
-fn dropped_line_breaks_cause_one_warning() {
+fn lines_stay_apart_within_a_run_and_between_runs() {
     with_server(async |server| {
-        server.succeed("create log -t text", b"").await;
-        server.succeed("create m -t json", b"").await;
-        for (line, input, warnings) in [
-            ("append log --lines", "a\r\nb\r\n", 1),
-            ("append log --lines", "\na", 1),
-            ("append log --lines", "a", 0),
-            ("append log --lines --keep-newlines", "a\nb\n", 0),
-            ("append m --lines", "\u{feff}\r\n1\r\n2\r\n", 0),
-        ] {
-            let said = server.expect(line, input.as_bytes(), 0, "appended").await;
-            assert_eq!(said.matches("--keep-newlines").count(), warnings, "{input:?}: {said}");
+        for (kind, expected) in [("text", "1\r\n\n23\n4\n"), ("bytes", "1\r\n\n23\n4\n"), ("json", "1\n23\n4\n")] {
+            server.succeed(&format!("create {kind} -t {kind}"), b"").await;
+            for input in ["1\r\n\n23", "4"] {
+                server.succeed(&format!("append {kind} --lines"), input.as_bytes()).await;
+            }
+            assert_eq!(server.succeed(&format!("read {kind}"), b"").await, expected.as_bytes());
         }
     });
 }

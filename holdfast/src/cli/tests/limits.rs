@@ -49,7 +49,7 @@ fn each_command_needs_only_its_own_permission() {
                     server.succeed_as(token, &line, input.as_bytes()).await
                 };
                 run("create", &format!("create STREAM -t {kind}")).await;
-                run("append\r\n", "append STREAM --lines --keep-newlines").await;
+                run("append\r\n", "append STREAM --lines").await;
                 run("append", "close STREAM").await;
                 for command in [
                     "read STREAM",
@@ -141,7 +141,7 @@ fn commands_wait_for_a_rate_limit() {
             let lines: String = (0..50).map(|number| format!("{number}\n")).collect();
             server.succeed_as("all", "create logs/a -t text", b"").await;
             server
-                .succeed_as("all", "append logs/a --lines --keep-newlines", lines.as_bytes())
+                .succeed_as("all", "append logs/a --lines", lines.as_bytes())
                 .await;
             for _ in 0..25 {
                 server.succeed_as("all", "info logs/a", b"").await;
@@ -168,7 +168,7 @@ fn input_is_split_to_the_size_limits_of_the_server() {
         let bytes = &any_bytes()[..200_000];
         let table = [
             ("bytes", "", bytes, bytes),
-            ("text", "--lines --keep-newlines", lines.as_bytes(), lines.as_bytes()),
+            ("text", "--lines", lines.as_bytes(), lines.as_bytes()),
             ("json", "", array.as_bytes(), messages.as_bytes()),
         ];
         for (kind, flags, input, expected) in table {

@@ -390,16 +390,15 @@ fn lines_are_stored_once_and_in_order() {
         let line = "append log --lines --producer p --json";
         let result: serde_json::Value = serde_json::from_slice(&server.succeed(line, lines.as_bytes()).await).unwrap();
         assert_eq!(result["appends"], 500, "{result}");
-        let expected = lines.replace('\n', "");
-        assert_eq!(server.succeed("read log", b"").await, expected.as_bytes());
+        assert_eq!(server.succeed("read log", b"").await, lines.as_bytes());
         // A repeated run is a duplicate.
         server.succeed(line, lines.as_bytes()).await;
-        assert_eq!(server.succeed("read log", b"").await, expected.as_bytes());
+        assert_eq!(server.succeed("read log", b"").await, lines.as_bytes());
         // Lines need not be text.
         let input = b"\xff\xfe\n\n\0\r\nend";
         for (name, flags, expected) in [
-            ("kept", "--keep-newlines", &input[..]),
-            ("stripped", "", b"\xff\xfe\0end"),
+            ("kept", "", &b"\xff\xfe\n\n\0\r\nend\n"[..]),
+            ("stripped", "--strip-newlines", b"\xff\xfe\0end"),
         ] {
             server.succeed(&format!("create {name}"), b"").await;
             server.succeed(&format!("append {name} --lines {flags}"), input).await;

@@ -17,7 +17,7 @@ fn a_read_starts_at_a_count_or_a_time() {
         server.succeed("create j -t json", b"").await;
         server.succeed("append j", b"[1,2.50,3]").await;
         server.succeed("create t -t text", b"").await;
-        server.succeed("append t --lines --keep-newlines", b"a\nb\nc\n").await;
+        server.succeed("append t --lines", b"a\nb\nc\n").await;
         server.succeed("close j", b"").await;
         for (line, expected) in [
             ("read j -n 2", "2.50\n3\n"),

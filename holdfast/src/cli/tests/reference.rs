@@ -88,7 +88,7 @@ async fn check_lines(server: &ReferenceServer) {
     server.succeed(&line, lines.as_bytes()).await;
     server.succeed(&line, lines.as_bytes()).await;
     let read = server.succeed(&format!("read {log}"), b"").await;
-    assert_eq!(String::from_utf8(read).unwrap(), lines.replace('\n', ""));
+    assert_eq!(String::from_utf8(read).unwrap(), lines);
 }
 
 async fn check_messages(server: &ReferenceServer) {

@@ -88,7 +88,7 @@ fn a_read_over_tls_returns_the_appended_bytes() {
             rt::sleep(Duration::from_millis(200)).await;
             let lines = proxy.run("append raw --lines", b"a\nb\nc\n", Output::default()).await;
             assert_eq!(lines.code, 0, "{}", lines.err);
-            until("the lines", async || seen.bytes() == b"abc").await;
+            until("the lines", async || seen.bytes() == b"a\nb\nc\n").await;
             proxy.run("close raw", b"", Output::default()).await
         };
         let (tail, closed) = futures_util::future::join(tail, writing).await;
