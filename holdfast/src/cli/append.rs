@@ -1,10 +1,13 @@
 //! `holdfast stream append`: appends standard input through an idempotent producer, and reports the result.
 
-use std::{io::Write, pin::pin, time::Duration};
+use std::{cell::Cell, io::Write, pin::pin, time::Duration};
 
 use futures_util::StreamExt;
 use http::{Request, Uri};
-use net::rt;
+use net::{
+    clock::{Clock, SystemClock},
+    rt,
+};
 use serde_json::json;
 
 use super::{
@@ -32,14 +35,15 @@ pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams
         Some(name) => given_content_type(server, &target, media_type(name)).await?,
         None => content_type(server, &target, io).await?,
     };
+    let is_named = args.producer.is_some();
     let producer = Producer {
         server,
         target: &target,
-        is_named: args.producer.is_some(),
+        resumes: args.epoch.is_some(),
         id: args
             .producer
             .unwrap_or_else(|| format!("holdfast-{:016x}", rt::random_u64())),
-        epoch: args.epoch,
+        epoch: Cell::new(args.epoch.unwrap_or_else(|| if is_named { new_epoch() } else { 0 })),
         content_type: &content_type,
         split,
         in_flight_max: args
@@ -66,11 +70,22 @@ pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams
     let mut progress = Progress::new(server.json);
     let result = producer.append_all(input, &mut progress, io).await;
     progress.clear(io);
-    result.map_err(|failure| explain(failure, &progress))?;
+    result.map_err(|failure| match explain(failure, &progress) {
+        failure if is_named && (progress.appends() > 0 || failure.is_unknown()) => {
+            failure.with_hint(&format!("to resume, repeat the run with --epoch {}", producer.epoch.get()))
+        }
+        failure => failure,
+    })?;
     if progress.appends() == 0 && !args.lines {
         return Err(Failure::misused("standard input is empty: nothing to append"));
     }
     report(&producer, progress, io)
+}
+
+/// An epoch that no earlier run has used. The one after the stream's current epoch would not do: a duplicate in that
+/// epoch could be this run's own retry, or the append of another run that began at the same time.
+fn new_epoch() -> u64 {
+    SystemClock.now_ms() * 1000 + rt::random_u64() % 1000
 }
 
 /// Adds the position in the input, and what was done before.
@@ -91,13 +106,8 @@ fn explain(failure: Failure, progress: &Progress) -> Failure {
 }
 
 fn report(producer: &Producer<'_>, progress: Progress, io: &mut IoStreams) -> Result<(), Failure> {
-    let Producer {
-        server,
-        target,
-        id,
-        epoch,
-        ..
-    } = producer;
+    let Producer { server, target, id, .. } = producer;
+    let epoch = producer.epoch.get();
     let Progress {
         stored, skipped, last, ..
     } = &progress;

@@ -334,12 +334,13 @@ struct AppendArgs {
     /// With --lines on a JSON stream: store each element of a line that is an array as a message.
     #[arg(long, requires = "lines")]
     split_arrays: bool,
-    /// Producer id. Set it to retry an interrupted run with the same input without creating duplicates. Default: random.
+    /// Producer id, such as the name of a recurring job. A new run fences an earlier one. Default: random.
     #[arg(long, value_name = "ID")]
     producer: Option<String>,
-    /// Producer epoch. Increase it for each run with new input; otherwise as many appends are skipped as the earlier runs stored.
-    #[arg(long, value_name = "N", requires = "producer", default_value_t = 0, value_parser = units::number::<u64>)]
-    epoch: u64,
+    /// Identifies the input: repeat an interrupted run with the same epoch, to skip what it has stored. New input needs a
+    /// higher one. Default: a new epoch.
+    #[arg(long, value_name = "N", requires = "producer", value_parser = units::number::<u64>)]
+    epoch: Option<u64>,
     /// Maximum number of concurrent appends. Default: 16 with --lines, otherwise 1.
     #[arg(long, value_name = "N", value_parser = units::between(1_u16, 256))]
     in_flight: Option<u16>,

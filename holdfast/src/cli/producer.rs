@@ -4,7 +4,7 @@
 //! rate limit. An append that is larger than any accepted so far has no successors in flight: if it is rejected as too large, it
 //! can be split, and its parts take the next sequence numbers.
 
-use std::collections::VecDeque;
+use std::{cell::Cell, collections::VecDeque};
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream::FuturesOrdered};
@@ -27,9 +27,9 @@ pub(super) struct Producer<'a> {
     pub(super) server: &'a Server,
     pub(super) target: &'a Uri,
     pub(super) id: String,
-    /// Whether an earlier run may have used this id.
-    pub(super) is_named: bool,
-    pub(super) epoch: u64,
+    /// Whether an earlier run may have used this id and epoch.
+    pub(super) resumes: bool,
+    pub(super) epoch: Cell<u64>,
     pub(super) content_type: &'a str,
     pub(super) split: Split,
     pub(super) in_flight_max: usize,
@@ -114,7 +114,7 @@ impl Producer<'_> {
                         Ok(response) => {
                             accepted = accepted.max(append.size);
                             // A retry also finds a duplicate if this run's own attempt was stored.
-                            let is_skipped = self.is_named
+                            let is_skipped = self.resumes
                                 && duplicate_up_to(&response)
                                     .is_some_and(|highest| !may_be_stored || highest >= next_seq);
                             progress.add(&append.chunk, append.size.messages, is_skipped, io);
@@ -146,7 +146,7 @@ impl Producer<'_> {
             .header("content-type", self.content_type)
             // An id may be any UTF-8, which `http` accepts only as bytes.
             .header("producer-id", self.id.as_bytes())
-            .header("producer-epoch", self.epoch)
+            .header("producer-epoch", self.epoch.get())
             .header("producer-seq", append.seq);
         self.server.call(request, append.chunk.body.clone()).await
     }
@@ -166,6 +166,16 @@ impl Producer<'_> {
                 return (attempt, may_be_stored);
             };
             may_be_stored |= failure.is_unknown();
+            // An earlier run had a later clock, or chose its epoch. Nothing of this run is stored yet.
+            if let Some(current) = fencing_epoch(&failure).filter(|current| *current > self.epoch.get())
+                && append.seq == 0
+                && !self.resumes
+                && !may_be_stored
+            {
+                self.epoch.set(current.saturating_add(1));
+                attempt = self.send(append).await;
+                continue;
+            }
             match retry.after(failure, io).await {
                 Ok(()) => attempt = self.send(append).await,
                 Err(failure) if may_be_stored => return (Err(failure.after_unknown_attempt()), true),
@@ -173,6 +183,11 @@ impl Producer<'_> {
             }
         }
     }
+}
+
+fn fencing_epoch(failure: &Failure) -> Option<u64> {
+    let epoch = failure.field("epoch").as_u64();
+    epoch.filter(|_| failure.code() == "producer_fenced")
 }
 
 /// If the append was a duplicate, the highest sequence number that the stream has of the producer.

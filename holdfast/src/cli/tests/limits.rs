@@ -176,7 +176,7 @@ fn input_is_split_to_the_size_limits_of_the_server() {
             // The repeated run is split in the same way, and so is a duplicate.
             for _ in 0..2 {
                 server
-                    .succeed(&format!("append {kind} --producer p {flags}"), input)
+                    .succeed(&format!("append {kind} --producer p --epoch 0 {flags}"), input)
                     .await;
             }
             assert!(server.succeed(&format!("read {kind}"), b"").await == expected, "{kind}");

@@ -216,12 +216,12 @@ fn a_large_input_is_appended_in_pieces_and_stored_once() {
     with_server(async |server| {
         let bytes = any_bytes().repeat(5);
         server.succeed("create raw", b"").await;
-        let line = "append raw --producer p --json";
+        let line = "append raw --producer p --epoch 0 --json";
         let result: serde_json::Value = serde_json::from_slice(&server.succeed(line, &bytes).await).unwrap();
         assert_eq!(result["appends"], 4, "3.5 million bytes in pieces of a MiB: {result}");
         assert!(server.succeed("read raw", b"").await == bytes);
         // A repeated run is a duplicate, also with several pieces in flight.
-        server.succeed("append raw --producer p --in-flight 4", &bytes).await;
+        server.succeed("append raw --producer p --epoch 0 --in-flight 4", &bytes).await;
         assert!(server.succeed("read raw", b"").await == bytes);
         // With another epoch it is not.
         server
@@ -238,7 +238,7 @@ fn a_producer_id_need_not_be_ascii() {
     with_server(async |server| {
         server.succeed("create raw", b"").await;
         for _ in 0..2 {
-            server.succeed("append raw --producer zoë", b"once").await;
+            server.succeed("append raw --producer zoë --epoch 0", b"once").await;
         }
         assert_eq!(server.succeed("read raw", b"").await, b"once");
     });
@@ -368,7 +368,7 @@ fn hints_name_commands_and_flags() {
             ("bucket delete chat", "`holdfast stream rm --prefix BUCKET/`"),
             ("create chat/m -t text", "`holdfast stream info`"),
             ("append chat/m -t text", "application/json: correct or omit -t"),
-            ("append chat/m --producer p", "epoch 5: use a higher --epoch"),
+            ("append chat/m --producer p --epoch 4", "epoch 5: use a higher --epoch"),
             ("read chat/m --offset 99", "--offset is past the end"),
         ];
         for (line, hint) in table {
@@ -387,7 +387,7 @@ fn lines_are_stored_once_and_in_order() {
     with_server(async |server| {
         server.succeed("create log -t text", b"").await;
         let lines: String = (0..500).map(|number| format!("{number},\n")).collect();
-        let line = "append log --lines --producer p --json";
+        let line = "append log --lines --producer p --epoch 0 --json";
         let result: serde_json::Value = serde_json::from_slice(&server.succeed(line, lines.as_bytes()).await).unwrap();
         assert_eq!(result["appends"], 500, "{result}");
         assert_eq!(server.succeed("read log", b"").await, lines.as_bytes());

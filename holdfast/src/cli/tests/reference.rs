@@ -60,7 +60,7 @@ async fn check_bytes(server: &ReferenceServer) {
     server.succeed(&format!("create {raw} --ttl 600"), b"").await;
     // A repeated run is stored once, though it takes several appends.
     for _ in 0..2 {
-        server.succeed(&format!("append {raw} --producer p"), &bytes).await;
+        server.succeed(&format!("append {raw} --producer p --epoch 0"), &bytes).await;
     }
     assert!(server.succeed(&format!("read {raw}"), b"").await == bytes);
     let info = String::from_utf8(server.succeed(&format!("info {raw}"), b"").await).unwrap();
@@ -84,7 +84,7 @@ async fn check_lines(server: &ReferenceServer) {
     let log = name("log");
     server.succeed(&format!("create {log} -t text"), b"").await;
     let lines: String = (0..200).map(|number| format!("{number},\n")).collect();
-    let line = format!("append {log} --lines --in-flight 4 --producer p");
+    let line = format!("append {log} --lines --in-flight 4 --producer p --epoch 0");
     server.succeed(&line, lines.as_bytes()).await;
     server.succeed(&line, lines.as_bytes()).await;
     let read = server.succeed(&format!("read {log}"), b"").await;

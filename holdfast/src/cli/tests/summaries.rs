@@ -8,7 +8,7 @@ use super::with_server;
 fn appends_that_an_earlier_run_covers_are_reported_as_skipped() {
     with_server(async |server| {
         server.succeed("create m -t json", b"").await;
-        let line = "append m --lines --producer p";
+        let line = "append m --lines --producer p --epoch 0";
         let first = server.expect(line, b"1\n2\n", 0, "appended 2 lines to").await;
         assert!(!first.contains("skipped"), "{first}");
         let second = server.expect(line, b"3\n4\n5\n", 0, "appended 1 line to").await;
@@ -31,6 +31,22 @@ fn appends_that_an_earlier_run_covers_are_reported_as_skipped() {
         assert_eq!(counts, [5, 4, 1].map(Some), "{result}");
         assert_eq!(server.succeed("read m", b"").await, b"1\n2\n5\n4\n6\n");
         server.expect("append m --lines", b"\n", 0, "appended nothing").await;
+    });
+}
+
+#[test]
+fn a_named_producer_stores_each_run_unless_that_repeats_an_epoch() {
+    with_server(async |server| {
+        server.succeed("create m -t json", b"").await;
+        let line = "append m --lines --producer nightly";
+        // The last two runs have the same input, and follow an epoch that is ahead of every clock.
+        for (epoch, input) in [("", "1"), ("", "2"), ("--epoch 9000000000000000", "3"), ("", "4"), ("", "4")] {
+            server.succeed(&format!("{line} {epoch}"), input.as_bytes()).await;
+        }
+        let resume = "--epoch 9000000000000003";
+        server.expect(line, b"5\nx\n", 1, resume).await;
+        server.succeed(&format!("{line} {resume}"), b"5\n6\n").await;
+        assert_eq!(server.succeed("read m", b"").await, b"1\n2\n3\n4\n4\n5\n6\n");
     });
 }
 

@@ -201,7 +201,7 @@ fn a_duplicate_after_a_lost_response_counts_as_stored_unless_the_producer_is_ahe
         for (highest, summary) in [(0, "appended 4 bytes"), (1, "appended nothing")] {
             let duplicate = response(&format!("204 Duplicate\nProducer-Seq: {highest}"), "");
             let server = MockServer::start(None, vec![metadata(), Vec::new(), duplicate]).await;
-            let finished = run(&server.address, "append a --producer p", b"data").await;
+            let finished = run(&server.address, "append a --producer p --epoch 0", b"data").await;
             assert!(finished.code == 0 && finished.err.contains(summary), "{}", finished.err);
         }
     };

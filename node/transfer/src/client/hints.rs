@@ -45,7 +45,7 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
              --epoch"
                 .into()
         }
-        "too_many_producers" => "the stream has too many producers: reuse one with --producer and a higher --epoch".into(),
+        "too_many_producers" => "the stream has too many producers: reuse one with --producer".into(),
         "INVALID_REQUEST" => with_flag(original),
         "bad_header" if original.starts_with("Stream-Mode") => {
             "--mode json needs a content type that ends in +json, such as -t application/ld+json".into()
