@@ -17,7 +17,7 @@ use crate::{
 pub(crate) const WARNING: &str = "value_warning";
 
 /// The flags with which too small a value deletes data or closes a stream.
-const DESTRUCTIVE: [&str; 4] = ["retention-age", "retention-bytes", "ttl", "idle-timeout"];
+const DESTRUCTIVE: [&str; 3] = ["retention-age", "ttl", "idle-timeout"];
 
 /// Prints the readings of a command line, before the command acts on them.
 pub(crate) fn print(command: &Command, matches: &ArgMatches) {
@@ -58,8 +58,6 @@ fn reading(flag: &str, kind: &str, text: &str) -> Option<String> {
         ("DURATION|TIME", Some(seconds)) if is_unix_time => {
             Some(format!("{}; for a Unix time, write @{seconds}", period(seconds)))
         }
-        ("DURATION", Some(seconds)) if is_destructive => Some(counted(seconds, "second")),
-        ("SIZE", Some(bytes)) if is_destructive => Some(counted(bytes, "byte")),
         ("TIME" | "DURATION" | "DURATION|TIME", None) if has_unit(text, "M") => {
             Some("months; for minutes, write min".to_owned())
         }
@@ -78,12 +76,10 @@ mod tests {
     #[test]
     fn only_a_value_that_is_easy_to_misread_is_explained() {
         for (flag, kind, text, expected) in [
-            ("retention-age", "DURATION", "30", Some("30 seconds")),
             ("retention-age", "DURATION", "6m", Some("6 minutes")),
-            ("retention-bytes", "SIZE", "100", Some("100 bytes")),
             ("since", "TIME", "2026", Some("2026 seconds ago")),
             ("since", "TIME", "5M ago", Some("write min")),
-            ("ttl", "DURATION", "1798761600", Some("not as a Unix time")),
+            ("lease", "DURATION", "1798761600", Some("not as a Unix time")),
             ("expires", "DURATION|TIME", "1798761600", Some("write @1798761600")),
             ("expires", "DURATION|TIME", "5M", Some("write min")),
             ("expires", "DURATION|TIME", "@1798761600", None),

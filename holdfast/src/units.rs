@@ -30,6 +30,8 @@ pub(crate) enum UnitError {
     Bounds(&'static str, &'static str),
     #[error("expected whole seconds, or a duration such as 90s, 15m, 1h or 7d")]
     Duration,
+    #[error("the unit is missing: write {0}s for seconds, or {0}min, {0}h or {0}d")]
+    NoUnit(u64),
     #[error("expected a whole number of bytes, or a size such as 64KiB, 100MiB or 10GB")]
     Size,
     #[error("must be greater than 0; omit the flag for no limit")]
@@ -73,6 +75,14 @@ pub(crate) fn seconds(text: &str) -> Result<u64, UnitError> {
     let duration = duration(text)?;
     let is_valid = duration.subsec_nanos() == 0 && duration.as_secs() <= NUMBER_MAX;
     is_valid.then_some(duration.as_secs()).ok_or(UnitError::Duration)
+}
+
+/// Parses the time after which data is deleted, or a stream is closed. A bare `2` may be meant as days.
+pub(crate) fn lifetime(text: &str) -> Result<u64, UnitError> {
+    match number(text) {
+        Ok(count) if count > 0 => Err(UnitError::NoUnit(count)),
+        _ => seconds(text),
+    }
 }
 
 /// Parses whole seconds, or any duration with units.
@@ -176,8 +186,8 @@ pub(crate) fn expiry(text: &str) -> Result<Expiry, UnitError> {
 }
 
 /// Parses a retention age.
-pub(crate) fn positive_seconds(text: &str) -> Result<u64, UnitError> {
-    positive(seconds(text)?)
+pub(crate) fn positive_lifetime(text: &str) -> Result<u64, UnitError> {
+    positive(lifetime(text)?)
 }
 
 /// Parses a size: `4096`, `64KiB`, `1.5GB`.
@@ -271,7 +281,8 @@ mod tests {
         for text in ["", "-1", "500ms", "1x", "soon", "9007199254740992"] {
             assert!(seconds(text).is_err(), "{text}");
         }
-        assert!(positive_seconds("0s").is_err());
+        assert!(positive_lifetime("0s").is_err());
+        assert_eq!((lifetime(" 2"), lifetime("2s")), (Err(UnitError::NoUnit(2)), Ok(2)));
     }
 
     #[test]

@@ -225,14 +225,14 @@ struct CreateArgs {
     /// With a media type that ends in +json: store JSON messages, as for application/json.
     #[arg(long, value_parser = ["json"])]
     mode: Option<String>,
-    /// Delete the stream when it has not been read or written for this long: seconds, or 15min, 1h, 7d.
-    #[arg(long, value_name = "DURATION", value_parser = units::seconds, conflicts_with = "expires_at")]
+    /// Delete the stream when it has not been read or written for this long: 90s, 15min, 1h or 7d.
+    #[arg(long, value_name = "DURATION", value_parser = units::lifetime, conflicts_with = "expires_at")]
     ttl: Option<u64>,
     /// Delete the stream at this time: a timestamp such as 2026-07-01T12:00:00Z, or a Unix time.
     #[arg(long, value_name = "TIME")]
     expires_at: Option<String>,
-    /// Close the stream as abandoned when it has not been written for this long: seconds, or 15min, 1h, 7d.
-    #[arg(long, value_name = "DURATION", value_parser = units::seconds)]
+    /// Close the stream as abandoned when it has not been written for this long: 90s, 15min, 1h or 7d.
+    #[arg(long, value_name = "DURATION", value_parser = units::lifetime)]
     idle_timeout: Option<u64>,
     #[command(flatten)]
     retention: RetentionArgs,

@@ -15,8 +15,8 @@ use super::{
 /// The retention of a new stream, or the policy of a new bucket.
 #[derive(Args, Debug)]
 pub(super) struct RetentionArgs {
-    /// Trim appends that are older than this: seconds, or 15min, 1h, 7d.
-    #[arg(long, value_name = "DURATION", value_parser = units::positive_seconds)]
+    /// Trim appends that are older than this: 90s, 15min, 1h or 7d.
+    #[arg(long, value_name = "DURATION", value_parser = units::positive_lifetime)]
     retention_age: Option<u64>,
     /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB.
     #[arg(long, value_name = "SIZE", value_parser = units::positive_bytes)]
@@ -38,8 +38,8 @@ impl RetentionArgs {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub(super) struct RetentionChange {
-    /// Trim appends that are older than this: seconds, or 15min, 1h, 7d; none removes the limit.
-    #[arg(long, value_name = "DURATION", value_parser = |text: &str| or_none(text, units::positive_seconds))]
+    /// Trim appends that are older than this: 90s, 15min, 1h or 7d; none removes the limit.
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| or_none(text, units::positive_lifetime))]
     retention_age: Option<String>,
     /// Trim the oldest appends of a stream beyond this size: bytes, or 64KiB, 100MiB, 10GB; none removes the limit.
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| or_none(text, units::positive_bytes))]

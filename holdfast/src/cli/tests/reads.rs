@@ -63,7 +63,7 @@ fn a_stream_in_json_mode_is_printed_as_messages() {
 #[test]
 fn readers_warn_of_an_incomplete_stream() {
     with_server(async |server| {
-        server.succeed("create idle -t text --idle-timeout 1", b"").await;
+        server.succeed("create idle -t text --idle-timeout 1s", b"").await;
         server.succeed("create failed -t text", b"").await;
         server.succeed("close failed --reason failed", b"").await;
         for (line, reason) in [("tail idle", "abandoned"), ("read failed", "failed")] {

@@ -57,7 +57,7 @@ async fn check_bytes(server: &ReferenceServer) {
     let bytes: Vec<u8> = (0..3_000_000u32)
         .map(|number| (number.wrapping_mul(2_654_435_761) >> 13) as u8)
         .collect();
-    server.succeed(&format!("create {raw} --ttl 600"), b"").await;
+    server.succeed(&format!("create {raw} --ttl 600s"), b"").await;
     // A repeated run is stored once, though it takes several appends.
     for _ in 0..2 {
         server.succeed(&format!("append {raw} --producer p --epoch 0"), &bytes).await;
@@ -137,7 +137,7 @@ async fn check_copy(server: &ReferenceServer) {
     ] {
         let stream = name(&format!("copied-{kind}"));
         server
-            .succeed(&format!("create {stream} -t {kind} --ttl 600"), b"")
+            .succeed(&format!("create {stream} -t {kind} --ttl 600s"), b"")
             .await;
         for command in ["append", "append", "close"] {
             server.succeed(&format!("{command} {stream}"), &input).await;

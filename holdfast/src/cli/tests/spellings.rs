@@ -112,3 +112,17 @@ fn a_listed_name_means_the_listed_stream_to_other_commands() {
         assert_eq!(server.succeed("ls --all", b"").await, b"chat/1\n");
     });
 }
+
+#[test]
+fn a_time_after_which_data_is_lost_needs_a_unit() {
+    for line in [
+        "create a --ttl",
+        "create a --idle-timeout",
+        "create a --retention-age",
+        "update a --retention-age",
+    ] {
+        let parse = |value| <super::CommandLine as clap::Parser>::try_parse_from(format!("stream {line} {value}").split(' '));
+        assert!(parse("2d").is_ok(), "{line}");
+        assert!(parse("2").is_err_and(|error| error.to_string().contains("2s for seconds")), "{line}");
+    }
+}
