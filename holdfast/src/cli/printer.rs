@@ -82,6 +82,16 @@ impl<'a> Printer<'a> {
         }
     }
 
+    /// As [`Self::report_close`] for the only stream of a command, which fails unless the stream was ended on purpose.
+    pub(super) fn check_close(&mut self, reason: Option<&str>) -> Result<(), Failure> {
+        if let Some(reason @ ("failed" | "abandoned")) = reason {
+            let message = format!("the stream is incomplete: it was closed as {reason}");
+            return Err(Failure::refused("stream_incomplete", message));
+        }
+        self.report_close("the stream", reason);
+        Ok(())
+    }
+
     /// Prints a whole body: JSON messages one per line, other bytes as they are.
     pub(super) fn print_body(&mut self, json: bool, body: &[u8]) -> Result<(), Failure> {
         if json {

@@ -29,7 +29,7 @@ pub(super) async fn catch_up(
         let closed = is_true(&headers, "stream-closed");
         if closed || is_true(&headers, "stream-up-to-date") || position.offset == before {
             printer.clear_progress();
-            printer.report_close("the stream", header(&headers, "stream-close-reason"));
+            printer.check_close(header(&headers, "stream-close-reason"))?;
             return Ok(closed);
         }
     }

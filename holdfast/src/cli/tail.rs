@@ -55,7 +55,7 @@ async fn long_poll(server: &Server, position: &mut Position, printer: &mut Print
         printer.print_body(is_json(response.headers()), response.body())?;
         printer.flush()?;
     }
-    printer.report_close("the stream", header(response.headers(), "stream-close-reason"));
+    printer.check_close(header(response.headers(), "stream-close-reason"))?;
     Ok(is_true(response.headers(), "stream-closed"))
 }
 
@@ -92,7 +92,7 @@ async fn follow_events(
                         next.clone_into(&mut position.offset);
                     }
                     if control["streamClosed"] == true {
-                        printer.report_close("the stream", control["closeReason"].as_str());
+                        printer.check_close(control["closeReason"].as_str())?;
                         return Ok(true);
                     }
                 }

@@ -61,18 +61,23 @@ fn a_stream_in_json_mode_is_printed_as_messages() {
 }
 
 #[test]
-fn readers_warn_of_an_incomplete_stream() {
+fn readers_fail_after_the_data_of_an_incomplete_stream() {
     with_server(async |server| {
         server.succeed("create idle -t text --idle-timeout 1s", b"").await;
-        server.succeed("create failed -t text", b"").await;
-        server.succeed("close failed --reason failed", b"").await;
-        for (line, reason) in [("tail idle", "abandoned"), ("read failed", "failed")] {
-            let ended = server.run(line, b"").await;
-            assert!(
-                ended.code == 0 && ended.err.contains(&format!("closed as {reason}")),
-                "{line}: {}",
-                ended.err
-            );
+        for reason in ["failed", "cancelled"] {
+            server.succeed(&format!("create {reason} -t text"), b"").await;
+            server.succeed(&format!("append {reason}"), b"part").await;
+            server.succeed(&format!("close {reason} --reason {reason}"), b"").await;
+        }
+        let (polled, sent) = join(server.run("tail idle", b""), server.run("tail idle --live sse", b"")).await;
+        for (ended, reason, code, data) in [
+            (polled, "abandoned", 1, ""),
+            (sent, "abandoned", 1, ""),
+            (server.run("read failed", b"").await, "failed", 1, "part"),
+            (server.run("read cancelled", b"").await, "cancelled", 0, "part"),
+        ] {
+            assert!(ended.err.contains(&format!("closed as {reason}")), "{}", ended.err);
+            assert_eq!((ended.code, &ended.out[..]), (code, data.as_bytes()), "{reason}");
         }
         let info: Value = serde_json::from_str(&text(server, "info idle --json").await).unwrap();
         assert!(
