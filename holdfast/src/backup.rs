@@ -426,7 +426,7 @@ impl Progress for ProgressReport {
         }
         let mut io = crate::standard_streams();
         // The command prints the same as its result.
-        if !io.is_interactive || self.confirm.yes {
+        if self.confirm.yes {
             return true;
         }
         // Not as steps, of which only the first are shown: the warnings follow a line for each group.

@@ -10,7 +10,7 @@ use net::{clock::SystemClock, rng::RngSource, rt};
 use node::{
     cluster::{IDENTITY, quarantine::FOLDER},
     config::{ColdBackend, Config},
-    ids::GroupId,
+    ids::{GroupId, NodeId},
     recovery::{self, Directory, RecoveryError, Report, Request, Site},
 };
 use storage::{index::Index, local::LocalDisk};
@@ -37,6 +37,9 @@ pub(crate) struct RecoverArgs {
     /// Can be repeated.
     #[arg(long, value_name = "DIR")]
     from: Vec<PathBuf>,
+    /// Nodes whose data is permanently lost, separated by commas. The command fences only these, and those of --from.
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    lost: Vec<u32>,
     /// Groups that may be lost, separated by commas. They start empty if no copy of them is found.
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     accept_loss: Vec<u32>,
@@ -60,14 +63,18 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     let used = directories.filter(|directory| exists(&directory.join("journal")));
     let _handovers: Vec<_> = used.map(Handover::of).collect();
     let others = args.from.iter().map(|path| open_other(path));
+    let is_interactive = crate::standard_streams().is_interactive;
     let request = Request {
         dry_run: args.confirm.dry_run,
-        // A person is asked. A script must say so, because it may expect the refusal of earlier versions.
-        accepts_damage: args.confirm.yes || !args.accept_loss.is_empty() || crate::standard_streams().is_interactive,
+        accepts_damage: args.confirm.yes || !args.accept_loss.is_empty() || is_interactive,
+        lost_nodes: args.lost.into_iter().map(|node| NodeId(node.into())).collect(),
         others: others.collect::<Result<_, _>>()?,
         accepted_losses: args.accept_loss.into_iter().map(GroupId).collect(),
     };
-    let prepared = rt::block_on_and_shut_down(prepare(config, request, args.confirm), CLOSE_TIMEOUT);
+    // The recovery rejects every loss that the request does not name, so a script has no question left to answer.
+    let yes = args.confirm.yes || !is_interactive;
+    let confirm = ConfirmArgs { yes, ..args.confirm };
+    let prepared = rt::block_on_and_shut_down(prepare(config, request, confirm), CLOSE_TIMEOUT);
     let report = prepared.map_err(no_runtime(Failure::failed))??;
     if args.json {
         return print_json(&report);
@@ -79,7 +86,7 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     if report.action.keeps_member() {
         return print(format_args!(
             "Start node {} with the same settings (`holdfast serve`). If it has peers, and their quorum is permanently lost, \
-             run this command again instead.",
+             run this command again with --lost instead.",
             report.node
         ));
     }

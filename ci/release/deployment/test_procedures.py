@@ -207,7 +207,7 @@ class Procedures(unittest.TestCase):
         self.write()
         with self.maintenance(f"{OPEN},cluster.groups=1", 2) as directory:
             self.execute(3, f"tar -c . | tar -xC {directory} --one-top-level=from-3")
-            self.execute(2, f"holdfast recover --from {directory}/from-3")
+            self.execute(2, f"holdfast recover --lost 1 --from {directory}/from-3")
             for node in (1, 3):
                 self.execute(node, MOVE_ASIDE)
 
@@ -224,4 +224,4 @@ class Procedures(unittest.TestCase):
         with self.maintenance(values, 1):
             for node in (1, 2, 3):
                 self.execute(node, MOVE_ASIDE)
-            self.execute(1, "holdfast restore")
+            self.execute(1, "holdfast restore --yes")

@@ -149,13 +149,13 @@ export async function chatRecovery({ root, folder, env }) {
   await run("holdfast stream delete support/ann; holdfast backup now");
   await old.stop();
   rmSync(old.data, { recursive: true });
-  await run(`holdfast restore --at ${beforeMistake} ${config}`);
+  await run(`holdfast restore --yes --at ${beforeMistake} ${config}`);
   await start([old]);
   await chat.check("the rollback");
 
   const nodes = await Server.cluster("chat-new", 3, { "cluster.groups": 16 });
   await start(nodes);
-  const move = `holdfast stream copy '*' --from ${old.url} --url ${nodes[0].url} --subscriptions --mirror`;
+  const move = `holdfast stream copy '*' --from ${old.url} --url ${nodes[0].url} --subscriptions --mirror --yes`;
   await chat.ask("During the first pass");
   await run(move);
   await chat.check("the first pass");

@@ -298,7 +298,7 @@ pub(crate) async fn restore(streams: usize, body: usize) {
     let config = server.write_config().unwrap();
     let began = Instant::now();
     let prepared = Command::new(env!("CARGO_BIN_EXE_holdfast"))
-        .args(["restore", "--config"])
+        .args(["restore", "--yes", "--config"])
         .arg(&config)
         .env("BENCH_SECRET", "secret")
         .output()

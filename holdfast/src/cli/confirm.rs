@@ -23,17 +23,16 @@ pub(crate) struct ConfirmArgs {
     /// Print the plan, and change nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Do not ask for confirmation.
+    /// Confirm the plan. Without a terminal, a command that would ask fails unless it has this flag.
     #[arg(long, short = 'y')]
     pub(crate) yes: bool,
 }
 
 impl ConfirmArgs {
-    /// Prints the plan on standard error, and returns whether to carry it out. Only a person at a terminal is asked,
-    /// so that scripts run unattended.
+    /// Prints the plan on standard error, and returns whether to carry it out.
     ///
     /// # Errors
-    /// `not_confirmed`, if the person declines.
+    /// `not_confirmed`, unless `--yes` or a person at a terminal agrees.
     pub(crate) fn approve(self, plan: &Plan, io: &mut IoStreams) -> Result<bool, Failure> {
         let shown = if self.dry_run { usize::MAX } else { STEPS_SHOWN };
         let verb = if self.dry_run { "would" } else { "about to" };
@@ -46,22 +45,27 @@ impl ConfirmArgs {
         }
         // A closed standard error must not end the command as if it had succeeded.
         let _ = io.stderr.write_all(text.as_bytes());
-        if self.asks(io) {
-            ask("Continue?", io)?;
-        }
-        Ok(!self.dry_run)
+        self.consent(io)
     }
 
     /// As [`Self::approve`]. With `json`, a script gets no plan among the JSON on standard error.
     pub(super) fn approve_as(self, json: bool, plan: &Plan, io: &mut IoStreams) -> Result<bool, Failure> {
-        if json && !self.dry_run && !self.asks(io) {
-            return Ok(true);
+        if !json || self.dry_run || io.is_interactive && !self.yes {
+            return self.approve(plan, io);
         }
-        self.approve(plan, io)
+        self.consent(io).map_err(|failure| failure.about(&printable(&plan.summary)))
     }
 
-    fn asks(self, io: &IoStreams) -> bool {
-        io.is_interactive && !self.yes && !self.dry_run
+    fn consent(self, io: &mut IoStreams) -> Result<bool, Failure> {
+        match (self.dry_run || self.yes, io.is_interactive) {
+            (true, _) => {}
+            (false, true) => ask("Continue?", io)?,
+            (false, false) => {
+                let message = "nothing was changed: without a terminal, add --yes";
+                return Err(Failure::refused("not_confirmed", message));
+            }
+        }
+        Ok(!self.dry_run)
     }
 }
 

@@ -153,7 +153,7 @@ async fn join_and_erase(client: &Client, server: &Running, data: &Path) {
     ] {
         write(client, server, line).await;
     }
-    let erased = run(&["cluster", "erase", "--url", &server.server.authority]);
+    let erased = run(&["cluster", "erase", "--yes", "--url", &server.server.authority]);
     assert!(erased.status.success(), "{}", stderr_of(&erased));
 }
 

@@ -131,7 +131,7 @@ mod in_a_bucket {
             // A restore verifies the backup before it looks for a running owner.
             wait_for_backup(&servers).await;
             let other = folder.path().join("beside").display().to_string();
-            let beside = holdfast(&["restore", "--config", &first, "--data-dir", &other]).await;
+            let beside = holdfast(&["restore", "--yes", "--config", &first, "--data-dir", &other]).await;
             beside.assert(2, &["is still running"]);
             load.stop().await;
             for server in &servers {
@@ -160,7 +160,7 @@ mod in_a_bucket {
                 assert!(stream["as_of_ms"].as_u64() > Some(1_700_000_000_000), "{stream}");
             }
             check_missing_object(&moto, &first).await;
-            let restored = holdfast(&["restore", "--config", &first]).await;
+            let restored = holdfast(&["restore", "--yes", "--config", &first]).await;
             restored.assert(0, &[]);
             println!("{}", restored.stdout);
             start_all(&mut servers).unwrap();

@@ -70,6 +70,7 @@ async fn recover(
         dry_run: false,
         others: others.iter().map(directory).collect(),
         accepted_losses: losses.iter().copied().map(GroupId).collect(),
+        lost_nodes: (1..=9).map(node::ids::NodeId).collect(),
         accepts_damage: false,
     };
     Box::pin(recovery::prepare(config, site, request, &mut ())).await

@@ -65,7 +65,8 @@ fn an_export_names_the_streams_that_it_drops() {
         for (flags, code, message) in [
             ("--mirror --dry-run", 0, "would drop data of 1 stream"),
             ("", 1, "add --mirror"),
-            ("--mirror", 0, "about to drop data of 1 stream"),
+            ("--mirror", 1, "add --yes"),
+            ("--mirror --yes", 0, "about to drop data of 1 stream"),
         ] {
             let printed = server.expect(&format!("{export} {flags}"), b"", code, message).await;
             assert!(printed.contains("chat/b"), "{printed}");

@@ -130,12 +130,15 @@ fn a_cluster_is_copied_and_then_mirrored() {
         old.snapshot_and_trim("chat/trimmed", 16).await;
         new.expect(&copy, b"", 1, "chat/fork: the destination ends at offset 1200")
             .await;
-        new.expect(&format!("{copy} --mirror"), b"", 0, "1 deleted").await;
+        for flags in ["--mirror", "--mirror --json"] {
+            new.expect(&format!("{copy} {flags}"), b"y\n", 1, "add --yes").await;
+        }
+        new.expect(&format!("{copy} --mirror --yes"), b"", 0, "1 deleted").await;
         old.assert_equals(new).await;
 
         new.http(&format!("POST chat/fork {JSON}"), "3").await;
         new.http("PUT chat/later", "").await;
-        new.expect(&format!("{copy} --mirror"), b"", 1, "later writes").await;
+        new.expect(&format!("{copy} --mirror --yes"), b"", 1, "later writes").await;
         new.http("HEAD chat/later", "").await;
     });
 }

@@ -52,7 +52,7 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
         assert!(!files_with(&cluster[1], "alice").is_empty());
 
         cluster[1]
-            .admin("erase")
+            .admin("erase --yes")
             .await
             .assert(0, &["confirmed by nodes: 1", "forks use, in stream shelf/3-carol"]);
         cluster[1]
@@ -74,7 +74,7 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
         .await;
         assert_eq!(files_with(&cluster[1], "carol"), [""; 0]);
         // The dataset has deleted sources of its own, but every file of an aged directory is known.
-        let report = cluster[1].admin("erase --json").await.assert(0, &[]).json();
+        let report = cluster[1].admin("erase --yes --json").await.assert(0, &[]).json();
         assert_eq!(report["remains"]["unknown_files"]["count"], 0, "{report}");
         data.verify(&cluster).await;
     });
@@ -95,9 +95,9 @@ fn a_strict_erasure_succeeds_although_another_one_is_queued() {
                 ensure(erasure["number"] == 1, erasure)
             })
             .await;
-            node.admin("erase --fail-on-remainder").await
+            node.admin("erase --yes --fail-on-remainder").await
         };
-        let (first, second) = join(node.admin("erase --fail-on-remainder"), later).await;
+        let (first, second) = join(node.admin("erase --yes --fail-on-remainder"), later).await;
         first.assert(0, &["confirmed by nodes: 1"]);
         second.assert(0, &["confirmed by nodes: 1"]);
     });

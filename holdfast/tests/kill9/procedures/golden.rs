@@ -117,7 +117,7 @@ fn aged_directories_of_this_version_are_kept() {
         dataset.verify(&cluster).await;
         save("cluster", &mut cluster, &[1, 2, 3], &dataset);
 
-        cluster[3].offline("recover").await.assert(0, &[]);
+        cluster[3].offline("recover --lost 1,2").await.assert(0, &[]);
         cluster.start_recovered(3).await;
         dataset.forget_etags();
         dataset.add(&cluster[3], "recovered").await;

@@ -166,7 +166,8 @@ async fn restore(cluster: &mut Cluster, s3: &Gateway, dataset: &mut Dataset) {
     }
     // Mistake: the data directory is not empty.
     cluster[3].offline("restore").await.assert(2, &[]);
-    cluster[1].offline("restore").await.assert(0, &[]);
+    cluster[1].offline("restore").await.assert(2, &["--yes"]);
+    cluster[1].offline("restore --yes").await.assert(0, &[]);
 
     // Mistake: a node of the lost cluster is started again.
     cluster[3].start_and_exit().assert(1, &["restored"]);
@@ -185,7 +186,7 @@ async fn forced_recovery(cluster: &mut Cluster, dataset: &mut Dataset) {
     cluster.kill();
     cluster[1].lose_disk();
     cluster[3].offline("recover --dry-run").await.assert(0, &["backup"]);
-    cluster[3].offline("recover").await.assert(0, &[]);
+    cluster[3].offline("recover --lost 1,2").await.assert(0, &[]);
     // The bucket fences a former member that reaches no other node.
     cluster[2].start_and_exit().assert(1, &["restored"]);
     cluster[2].lose_disk();

@@ -77,8 +77,11 @@ async fn recover(cluster: &mut Cluster) {
         .offline("recover --dry-run")
         .await
         .assert(0, &["May be lost"]);
+    for words in ["recover", "recover --yes", "recover --yes --lost 1"] {
+        cluster[2].offline(words).await.assert(2, &["--lost 1,3"]);
+    }
     assert_eq!(directory::checksums(&data_dir), before, "a dry run changes nothing");
-    cluster[2].offline("recover").await.assert(0, &[]);
+    cluster[2].offline("recover --lost 1,3").await.assert(0, &[]);
     cluster.start_recovered(2).await;
 }
 
@@ -115,7 +118,7 @@ fn spread_groups_are_recovered_from_several_directories() {
         assert_eq!(directory::checksums(&cluster[2].data_dir()), before);
 
         let mut before = directory::checksums(&other);
-        cluster[2].offline(&format!("recover {from}")).await.assert(0, &[]);
+        cluster[2].offline(&format!("recover --lost 1,4 {from}")).await.assert(0, &[]);
         let mut after = directory::checksums(&other);
         assert!(after.remove(Path::new("stopped")).is_some(), "the directory is fenced");
         let identity = before.remove(Path::new("identity"));
@@ -154,7 +157,7 @@ fn corrupt_records_are_taken_from_whichever_directory_has_them_intact() {
         let from = format!("--from {}", cluster[2].data_dir().display());
         let report = cluster[1].offline(&format!("recover --dry-run {from}")).await;
         report.assert(0, &["Corrupt records"]);
-        let report = cluster[1].offline(&format!("recover {from}")).await;
+        let report = cluster[1].offline(&format!("recover --lost 3 {from}")).await;
         report.assert(0, &[]);
         assert!(!report.stdout.contains("Corrupt records"), "{report:?}");
         cluster.start_recovered(1).await;

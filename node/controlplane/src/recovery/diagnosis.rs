@@ -212,7 +212,7 @@ impl Examined<'_> {
                 let named = repaired.losses.into_iter().filter(|loss| loss.stream.is_some());
                 let losses = named.map(|loss| Loss { effect: None, ..loss }).collect();
                 let mut diagnosis = Diagnosis::in_place(own, losses);
-                // For a member, this command has always meant that the quorum is lost, so it is not refused.
+                // A member continues only if the operator names its peers as lost.
                 if diagnosis.own.lacks_rows && !is_importing {
                     let effect = "so some groups cannot use their log; start the node instead, unless that has failed";
                     diagnosis.damage.push(format!("{LACKS_ROWS}, {effect}"));

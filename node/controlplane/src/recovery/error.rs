@@ -87,6 +87,13 @@ pub enum RecoveryError {
         list = list(.0)
     )]
     NoCopy(Vec<GroupId>),
+    /// Nodes would be fenced that may only be stopped.
+    #[error(
+        "this would give up every write that only nodes {list} have; nothing was changed. If they still have their data, start \
+         them and this node, or add their directories with `--from DIR`. If they are permanently lost, add `--lost {list}`",
+        list = list(.0)
+    )]
+    NodesNotNamed(Vec<NodeId>),
     /// The loss of a group is accepted that does not exist.
     #[error("invalid value for --accept-loss: {group}; the cluster has {groups} groups, numbered from 0")]
     NoSuchGroup {

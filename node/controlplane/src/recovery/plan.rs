@@ -32,6 +32,8 @@ pub(super) struct Plan {
     pub(super) own_generation: u64,
     /// The members that still run, with their addresses.
     running: BTreeMap<NodeId, String>,
+    /// The nodes that would be fenced without their data, and have not been by an earlier attempt.
+    abandoned: BTreeSet<NodeId>,
 }
 
 impl Plan {
@@ -80,6 +82,7 @@ impl Plan {
             store: bucket.map(|bucket| bucket.store),
             own_generation,
             running,
+            abandoned: BTreeSet::new(),
         };
         plan.name_fenced_members(node);
         plan.choose_copies(&backups, groups);
@@ -104,6 +107,9 @@ impl Plan {
         let members = members.chain(self.others.iter().map(|other| other.member.id));
         let members = members.filter(|member| *member != membership.member_id());
         let mut fenced: BTreeSet<NodeId> = members.map(MemberId::node).collect();
+        let mut kept = BTreeSet::from_iter(self.others.iter().map(|other| other.member.id.node()));
+        kept.insert(self.report.node);
+        self.abandoned = &fenced - &kept;
         let pending = membership.pending_recovery();
         fenced.extend(pending.iter().flat_map(|pending| pending.former.values()));
         self.report.fenced = fenced.into_iter().collect();
@@ -175,6 +181,9 @@ impl Plan {
         if !lost.iter().all(|group| request.accepted_losses.contains(group)) {
             DecisionRow::RecoveryLossNotAccepted.record();
             return Err(RecoveryError::NoCopy(lost));
+        }
+        if !self.abandoned.is_subset(&request.lost_nodes) {
+            return Err(RecoveryError::NodesNotNamed(self.abandoned.iter().copied().collect()));
         }
         if self.report.is_lossy_rebuild() && !request.accepts_damage {
             let mut report = Box::new(self.report.clone());

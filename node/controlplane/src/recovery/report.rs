@@ -174,9 +174,9 @@ impl GroupReport {
     }
 }
 
-/// Groups as `--accept-loss` takes them.
-pub(super) fn list(groups: &[GroupId]) -> String {
-    groups.iter().map(GroupId::to_string).collect::<Vec<_>>().join(",")
+/// Groups or nodes, as `--accept-loss` and `--lost` take them.
+pub(super) fn list(ids: &[impl ToString]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 impl Report {

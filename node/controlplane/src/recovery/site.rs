@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io, sync::Arc};
 use net::{clock::Clock, encryption::Encryption, rng::RngSource};
 use node_membership::cluster::{ClusterMembership, SmallFiles, quarantine};
 use node_membership::identity::UniqueId;
-use node_model::ids::GroupId;
+use node_model::ids::{GroupId, NodeId};
 use node_policy::config::{ColdBackend, Config};
 use storage::{cold::ColdStore, disk::Disk, index::Index};
 
@@ -43,6 +43,8 @@ pub struct Request {
     pub dry_run: bool,
     /// The other surviving directories.
     pub others: Vec<Directory>,
+    /// Nodes that may be fenced although their directories are not among [`Request::others`].
+    pub lost_nodes: BTreeSet<NodeId>,
     /// Groups that start empty if there is no copy of them.
     pub accepted_losses: BTreeSet<GroupId>,
     /// Whether a rebuild may lose data.
@@ -52,7 +54,8 @@ pub struct Request {
 impl Request {
     /// Whether the operator has stated that the quorum is lost, now or for an interrupted recovery.
     pub(super) fn is_forced(&self, membership: &ClusterMembership) -> bool {
-        !self.others.is_empty() || !self.accepted_losses.is_empty() || membership.pending_recovery().is_some()
+        let names_loss = !self.lost_nodes.is_empty() || !self.accepted_losses.is_empty();
+        names_loss || !self.others.is_empty() || membership.pending_recovery().is_some()
     }
 }
 

@@ -70,7 +70,7 @@ fn without_the_privilege_a_copy_says_what_it_omits_and_still_knows_its_direction
                 "are omitted: setting them needs the permission `operate`",
             ),
             ("writer", "append chat/1", 0, ""),
-            ("writer", "copy chat/ next/ --mirror", 0, "copied 1 stream, 3 bytes"),
+            ("writer", "copy chat/ next/ --mirror --yes", 0, "copied 1 stream, 3 bytes"),
             ("reader", "copy chat/ next/", 0, "1 unchanged"),
             ("operator", "copy chat/ open/", 0, "and that to close streams"),
             ("writer", "copy next/ chat/ --mirror", 1, "reverse of an earlier copy"),
@@ -114,7 +114,7 @@ fn a_stream_that_retention_replaces_between_any_two_requests_is_copied_again_and
             .await;
         // As an interrupted run leaves it.
         server.http(&format!("PUT b {JSON} stream-retention-bytes=4"), "").await;
-        for line in ["copy a b", "copy a b --mirror"] {
+        for line in ["copy a b", "copy a b --mirror --yes"] {
             let append = async |_: usize, _: &mut String| {
                 server.http(&format!("POST a {JSON}"), "100").await;
                 Delivery::Whole

@@ -122,7 +122,7 @@ fn a_repeated_pass_has_requests_only_for_the_streams_that_differ() {
                 requests += 1;
                 Delivery::Whole
             };
-            let pass = run_intercepted(server, "copy chat/ next/ --mirror", count).await;
+            let pass = run_intercepted(server, "copy chat/ next/ --mirror --yes", count).await;
             assert!(pass.code == 0 && pass.err.contains(summary), "{}", pass.err);
             requests
         };

@@ -114,7 +114,7 @@ fn only_a_mirror_deletes_what_the_source_has_lost() {
             }
             server.expect(&line, b"", code, message).await;
             assert_eq!(server.content(&copy).await, kept, "{steps:?}");
-            let printed = server.expect(&format!("{line} --mirror"), b"", 0, "").await;
+            let printed = server.expect(&format!("{line} --mirror --yes"), b"", 0, "").await;
             assert_eq!(printed.contains("about to"), kept != mirrored, "{steps:?}: {printed}");
             assert_eq!(server.content(&copy).await, mirrored, "{steps:?}");
         }
@@ -128,7 +128,7 @@ fn a_copy_that_has_forks_is_not_replaced() {
         server.succeed("copy a b", b"").await;
         server.http("PUT fork stream-forked-from=/v1/stream/b", "").await;
         server.abandon("a", "b").await;
-        for line in ["copy a b", "copy a b --mirror"] {
+        for line in ["copy a b", "copy a b --mirror --yes"] {
             server.expect(line, b"", 1, "while it has forks").await;
             assert_eq!(server.content("b").await, "ab");
         }

@@ -92,7 +92,7 @@ pub enum RestoreError {
     )]
     LossNotAccepted { findings: Vec<String> },
     /// The operator has rejected the plan.
-    #[error("cancelled; nothing was changed")]
+    #[error("cancelled; nothing was changed. To confirm the plan without a terminal, add `--yes`")]
     Cancelled,
     /// The revocations or the record of an erasure cannot be parsed.
     #[error("a register in the backup is malformed: {0}")]

@@ -198,12 +198,7 @@ pub(super) async fn recover_directory(config: &Config, own: &Environment) {
         rng: RngSource::from_seed(2),
         clock: Arc::new(TestClock),
     };
-    let request = recovery::Request {
-        dry_run: false,
-        others: Vec::new(),
-        accepted_losses: Default::default(),
-        accepts_damage: false,
-    };
+    let request = recovery::Request::default();
     recovery::prepare(config, site, request, &mut ()).await.unwrap();
 }
 

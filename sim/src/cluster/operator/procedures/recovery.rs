@@ -378,6 +378,7 @@ async fn recover_on(
         dry_run: arguments.dry_run,
         others: arguments.others.iter().map(directory).collect(),
         accepted_losses: arguments.accepted_losses.clone(),
+        lost_nodes: cluster.ids().into_iter().map(|id| NodeId(id.into())).collect(),
         accepts_damage: true,
     };
     let index = machine.index.clone();
