@@ -154,7 +154,7 @@ async fn join_and_erase(client: &Client, server: &Running, data: &Path) {
         write(client, server, line).await;
     }
     let erased = run(&["cluster", "erase", "--yes", "--url", &server.server.authority]);
-    assert!(erased.status.success(), "{}", stderr_of(&erased));
+    assert!(stderr_of(&erased).contains("deleted data remains"), "{erased:?}");
 }
 
 /// Leaves a discard in the log. It names an incarnation, and so cannot be one of [`WRITES`].

@@ -56,14 +56,13 @@ pub(super) async fn run(
     Ok(erasure)
 }
 
-/// `--fail-on-remainder`.
-pub(super) fn require_complete(erasure: &Erasure) -> Result<(), Failure> {
-    let message = match erasure.completes(erasure.requested.max(1)) {
-        true if erasure.remains.is_empty() => return Ok(()),
-        true => "deleted data remains; remove what the report lists, and erase again",
-        false => "the erasure has not completed",
-    };
-    Err(Failure::refused("erasure_incomplete", message))
+/// Fails if the erasure is complete, and has left something that will not go away by itself.
+pub(super) fn check_remainders(erasure: &Erasure) -> Result<(), Failure> {
+    if erasure.completes(erasure.requested.max(1)) && erasure.remains.needs_action() {
+        let message = "deleted data remains; remove what the report lists, and erase again";
+        return Err(Failure::refused("erasure_incomplete", message));
+    }
+    Ok(())
 }
 
 fn progress(erasure: &Erasure) -> Option<String> {

@@ -86,8 +86,8 @@ enum ClusterCommand {
         #[arg(long = "wait")]
         _wait: bool,
     },
-    /// Remove deleted, trimmed and expired data from all disks and objects, and list what remains. Waits for every
-    /// node; the erasure continues if the command is interrupted.
+    /// Remove deleted, trimmed and expired data from all disks and objects, and list what remains. Exits with 1
+    /// if that needs action. Waits for every node; the erasure continues if the command is interrupted.
     Erase {
         /// Show the latest erasure instead of starting one.
         #[arg(long, conflicts_with = "dry_run")]
@@ -97,9 +97,6 @@ enum ClusterCommand {
         /// Wait for the erasure to complete, which is the default without --status.
         #[arg(long)]
         wait: bool,
-        /// Exit with 1 if deleted data or names remain anywhere, or if the latest erasure is incomplete.
-        #[arg(long)]
-        fail_on_remainder: bool,
     },
     /// Replace a node's lost data directory with its new, empty one, and rebuild it from its peers.
     Replace {
@@ -244,7 +241,6 @@ async fn execute(
             status,
             wait,
             confirm,
-            fail_on_remainder,
         } => {
             let plan = node_transfer::Plan {
                 summary: format!("erase all deleted, trimmed and expired data at {}", server.url),
@@ -254,10 +250,7 @@ async fn execute(
                 return Ok(());
             }
             let erasure = erase::run(server, status, wait || !status, io).await?;
-            return match fail_on_remainder {
-                true => erase::require_complete(&erasure),
-                false => Ok(()),
-            };
+            return erase::check_remainders(&erasure);
         }
         ClusterCommand::Scrub { skip_s3, .. } => return scrub::run(server, skip_s3, io).await,
         ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,

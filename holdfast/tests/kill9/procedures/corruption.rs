@@ -201,7 +201,7 @@ fn a_single_node_rebuilds_its_index_from_its_log() {
         dataset.verify(&cluster).await;
 
         // The former index has the names of deleted streams.
-        let erase = "erase --yes --fail-on-remainder";
+        let erase = "erase --yes";
         cluster[1].admin(erase).await.assert(1, &["`damaged"]);
     });
 }

@@ -54,9 +54,9 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
         cluster[1]
             .admin("erase --yes")
             .await
-            .assert(0, &["confirmed by nodes: 1", "forks use, in stream shelf/3-carol"]);
+            .assert(1, &["confirmed by nodes: 1", "forks use, in stream shelf/3-carol"]);
         cluster[1]
-            .admin("erase --status --fail-on-remainder")
+            .admin("erase --status")
             .await
             .assert(1, &["fork shelf/fork inherits from shelf/3-carol"]);
         assert_eq!(files_with(&cluster[1], "alice"), [""; 0]);
@@ -74,14 +74,14 @@ fn an_erasure_removes_names_and_bytes_and_reports_what_a_fork_uses() {
         .await;
         assert_eq!(files_with(&cluster[1], "carol"), [""; 0]);
         // The dataset has deleted sources of its own, but every file of an aged directory is known.
-        let report = cluster[1].admin("erase --yes --json").await.assert(0, &[]).json();
+        let report = cluster[1].admin("erase --yes --json").await.assert(1, &[]).json();
         assert_eq!(report["remains"]["unknown_files"]["count"], 0, "{report}");
         data.verify(&cluster).await;
     });
 }
 
 #[test]
-fn a_strict_erasure_succeeds_although_another_one_is_queued() {
+fn an_erasure_succeeds_although_another_one_is_queued() {
     run(async {
         let mut cluster = Cluster::of(&[1]);
         cluster[1].set("cold.grace", "1s").start_ready();
@@ -95,9 +95,9 @@ fn a_strict_erasure_succeeds_although_another_one_is_queued() {
                 ensure(erasure["number"] == 1, erasure)
             })
             .await;
-            node.admin("erase --yes --fail-on-remainder").await
+            node.admin("erase --yes").await
         };
-        let (first, second) = join(node.admin("erase --yes --fail-on-remainder"), later).await;
+        let (first, second) = join(node.admin("erase --yes"), later).await;
         first.assert(0, &["confirmed by nodes: 1"]);
         second.assert(0, &["confirmed by nodes: 1"]);
     });

@@ -92,12 +92,13 @@ pub struct RetainingFork {
 }
 
 impl Remains {
-    /// Whether nothing is known to remain. [`Remains::object_versions`] is no finding: it only says that the cluster
-    /// cannot tell.
+    /// Whether anything is known to remain until an operator removes it. Backups expire, and
+    /// [`Remains::object_versions`] only says that the cluster cannot tell.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub fn needs_action(&self) -> bool {
         *self
-            == Self {
+            != Self {
+                backup_until_ms: self.backup_until_ms,
                 object_versions: self.object_versions,
                 ..Self::default()
             }
