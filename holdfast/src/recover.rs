@@ -39,7 +39,7 @@ pub(crate) struct RecoverArgs {
     from: Vec<PathBuf>,
     /// Nodes whose data is permanently lost, separated by commas. The command fences only these, and those of --from.
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
-    lost: Vec<u32>,
+    lost: Vec<u64>,
     /// Groups that may be lost, separated by commas. They start empty if no copy of them is found.
     #[arg(long, value_name = "GROUPS", value_delimiter = ',')]
     accept_loss: Vec<u32>,
@@ -67,7 +67,7 @@ pub(crate) fn recover(args: RecoverArgs) -> Result<(), Failure> {
     let request = Request {
         dry_run: args.confirm.dry_run,
         accepts_damage: args.confirm.yes || !args.accept_loss.is_empty() || is_interactive,
-        lost_nodes: args.lost.into_iter().map(|node| NodeId(node.into())).collect(),
+        lost_nodes: args.lost.into_iter().map(NodeId).collect(),
         others: others.collect::<Result<_, _>>()?,
         accepted_losses: args.accept_loss.into_iter().map(GroupId).collect(),
     };

@@ -291,7 +291,7 @@ fn an_erasure_reports_names_in_wake_streams_and_unknown_files() {
             assert_eq!(Vec::from_iter(&remains.directories), [&replaced]);
             assert_eq!(remains.wake_streams.names, ["wakes"]);
             assert_eq!(remains.unknown_files.names, [(NodeId(1), "journal.copy".to_owned())]);
-            assert!(!remains.is_empty());
+            assert!(remains.needs_action());
 
             storage.disk.create("damaged/recovery-1/journal/1.seg").await.unwrap();
             let (kept, remains) = ((NodeId(1), "damaged".to_owned()), erase(server).await);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use node::config::{Config, NodeRole};
-use node::ids::GroupId;
+use node::ids::{GroupId, NodeId};
 use node::keys::Key;
 use node::recovery::{self, Directory, Request, Site};
 use node::{Ending, FatalError};
@@ -378,7 +378,7 @@ async fn recover_on(
         dry_run: arguments.dry_run,
         others: arguments.others.iter().map(directory).collect(),
         accepted_losses: arguments.accepted_losses.clone(),
-        lost_nodes: cluster.ids().into_iter().map(|id| NodeId(id.into())).collect(),
+        lost_nodes: cluster.machines().iter().map(|it| NodeId(it.id.into())).collect(),
         accepts_damage: true,
     };
     let index = machine.index.clone();
