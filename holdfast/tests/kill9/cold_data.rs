@@ -12,7 +12,8 @@ use super::{
 
 /// Data moves after half a second, in objects of 256 KiB. Without a tail cache, reads use the cold store.
 const SOON: &str = "hot_age = \"500ms\"\nevery = \"200ms\"\nobject = \"256KiB\"\n\
-                    sweep_every = \"2s\"\ngrace = \"5s\"\nrecord_every = \"2s\"\ncache = \"1MiB\"\nblock = \"64KiB\"\n[cache]\ntail = \"0B\"\n";
+                    sweep_every = \"2s\"\ngrace = \"5s\"\nrecord_every = \"2s\"\nbackup_retention = \"0s\"\n\
+                    cache = \"1MiB\"\nblock = \"64KiB\"\n[cache]\ntail = \"0B\"\n";
 
 /// The sum of a figure over all groups of a node.
 async fn total(server: &Server, figure: &str) -> u64 {

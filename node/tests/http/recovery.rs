@@ -39,6 +39,7 @@ pub(crate) const DATA: &[u8] = b"acknowledged data";
 
 pub(crate) fn use_bucket(config: &mut Config) {
     config.cold.backend = ColdBackend::S3;
+    config.cold.backup_retention = Some(Duration::ZERO);
     config.cold.record_every = Duration::from_millis(100);
     config.s3.bucket = Some("bucket".into());
 }

@@ -82,7 +82,6 @@ access:
   required: true
 
 # Cold storage and continuous backup: see docs/operations/cold.md. `bucket` enables them.
-# To keep earlier states of the backup, add `HOLDFAST_COLD_BACKUP_RETENTION: 7d` to `env`.
 s3:
   bucket: ""
   prefix: ""

@@ -144,8 +144,12 @@ impl Cluster {
         });
         super::access::complete(&mut config);
         self.0.shape.place(id, &mut config);
-        // The restorable period must not depend on which node leads.
-        config.cold.backup_retention.take_if(|_| id.is_multiple_of(2));
+        config.cold.backup_retention = match config.cold.backup_retention {
+            // The default would outlast the run, which could then check no deletion of garbage.
+            None | Some(Duration::ZERO) => Some(Duration::ZERO),
+            // The restorable period must not depend on which node leads.
+            period => period.filter(|_| !id.is_multiple_of(2)),
+        };
         if self.0.shape.mixes_settings {
             super::mixed_settings::mix(&mut config, &mut machine.rng.stream("settings"));
         }

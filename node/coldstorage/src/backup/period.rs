@@ -19,6 +19,9 @@ enum Setting {
 /// The length of a period that 0.4.0 began, until the settings tell it.
 pub(super) const UNDECIDED: Duration = BACKUP_RETENTION_MAX;
 
+/// The length of a new period if no member sets one.
+const DEFAULT: Duration = Duration::from_hours(7 * 24);
+
 /// The length that follows from the stored one and the members' settings. `None` stands for a period whose length is
 /// unknown, because 0.4.0 stored none.
 pub(super) fn length(service: &Service, stored: Option<Duration>) -> Option<Duration> {
@@ -48,7 +51,9 @@ fn decide(stored: Option<Duration>, settings: &[Setting]) -> Option<Duration> {
         Setting::Unknown | Setting::Omitted => None,
     });
     let longest = set.clone().max();
+    let is_omitted = !settings.is_empty() && settings.iter().all(|setting| *setting == Setting::Omitted);
     match stored {
+        Some(Duration::ZERO) if is_omitted => Some(DEFAULT),
         _ if longest.is_some() && set.count() == settings.len() => longest,
         Some(_) => stored.max(longest),
         None => longest.filter(|length| !length.is_zero() && !settings.contains(&Setting::Unknown)),
@@ -75,6 +80,9 @@ mod tests {
             (Some(7), vec![set(1), Unknown], Some(7)),
             (Some(7), vec![set(9), Omitted, Unknown], Some(9)),
             (Some(0), vec![Omitted, Unknown], Some(0)),
+            (Some(0), vec![Omitted, Omitted], Some(DEFAULT.as_secs())),
+            (Some(0), vec![set(1), Omitted], Some(1)),
+            (Some(0), vec![set(0)], Some(0)),
             (None, vec![Omitted], None),
             (None, vec![set(0), Omitted], None),
             (None, vec![set(1), Unknown], None),

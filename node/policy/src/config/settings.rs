@@ -430,8 +430,8 @@ settings! {
         /// 0s disables backups; nodes must agree only on that.
         record_every: Duration = secs(30), Time(Duration::ZERO..=hours(24)), SameSwitch;
         /// How long earlier times stay restorable. 0s keeps only the latest backup. The period is stored with the
-        /// backup, and shrinks only if every node sets a shorter one. Default: the stored period, which is 0s for a
-        /// new cluster.
+        /// backup, and shrinks only if every node sets a shorter one. Default: the stored period, or else seven
+        /// days.
         backup_retention: Option<Duration> = None, Optional(Time(Duration::ZERO..=BACKUP_RETENTION_MAX)), Rolling;
         /// What an empty bootstrap node does if the S3 bucket holds a backup of its cluster.
         existing_backup: ExistingBackup = ExistingBackup::Wait, OneOf(&[

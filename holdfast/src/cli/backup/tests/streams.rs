@@ -137,9 +137,27 @@ fn the_age_limit_is_also_dropped_if_the_cluster_is_ahead_of_the_local_clock() {
 }
 
 #[test]
-fn without_a_period_a_deletion_is_undone_before_it_is_backed_up() {
+fn by_default_a_deletion_is_undone_after_it_is_backed_up() {
     within(async {
         let site = Site::start(None).await;
+        site.script("PUT chat/1 < 1; POST /cluster/backup").await;
+        until("the restorable period has begun", async || {
+            let report = site.http("GET /cluster/nodes", "").await.to_string();
+            report.contains("restorable_since_ms")
+        })
+        .await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("POST chat/1 < 2; DELETE chat/1; POST /cluster/backup").await;
+        site.extract("chat/", since).await.unwrap();
+        assert_eq!(site.read("chat/1").await, json!([1, 2]));
+        site.stop().await;
+    });
+}
+
+#[test]
+fn without_a_period_a_deletion_is_undone_before_it_is_backed_up() {
+    within(async {
+        let site = Site::start(Some(Duration::ZERO)).await;
         site.script("PUT chat/1 < 1; PUT chat/2 < 2; POST /cluster/backup")
             .await;
         let since = Moment::DeletedSince(site.now_ms().await);

@@ -61,7 +61,6 @@ impl Options {
             ));
         }
         set(document, "cold", "backend", "s3");
-        set(document, "cold", "backup_retention", "7d");
         set(document, "s3", "bucket", bucket);
         if !prefix.is_empty() {
             set(document, "s3", "prefix", prefix);
