@@ -19,6 +19,7 @@ mod inspect;
 mod log;
 mod manual;
 mod ownership;
+mod paths;
 mod pem;
 mod privacy;
 #[cfg(target_os = "linux")]

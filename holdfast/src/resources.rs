@@ -31,6 +31,10 @@ impl Resources {
         let encryption = tls::open(config, &mut sources);
         let object_store = match config.cold.backend {
             ColdBackend::S3 => s3::check(&config.s3).await,
+            // Not a rule of the configuration: the commands that read a backup need no backend.
+            _ if config.s3.bucket.is_some() => Err(Failure::refused(
+                "s3.bucket: nothing would be tiered or backed up to it: set cold.backend = \"s3\", or remove s3.bucket",
+            )),
             ColdBackend::None | ColdBackend::Local => Ok(()),
         };
         let log_filter = log::filter(&config.log).map(drop).map_err(Failure::refused);

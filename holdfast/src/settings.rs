@@ -4,7 +4,7 @@ use std::{
     env,
     ffi::{OsStr, OsString},
     net::{Ipv4Addr, SocketAddr},
-    path::{self, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 use clap::Args;
@@ -14,7 +14,7 @@ use node::config::{
 };
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 
-use crate::{Failure, log, text_file};
+use crate::{Failure, log, paths, text_file};
 
 /// The configuration of a node, as flags.
 #[derive(Args, Clone)]
@@ -73,9 +73,6 @@ const FOREIGN_VARIABLES: [(&str, &str); 2] = [
         "set HOLDFAST_SERVER_DATA_DIR, or pass --data-dir",
     ),
 ];
-
-/// A path that begins with this is relative to the directory of the configuration file.
-const CONFIG_DIR: &str = "{config_dir}";
 
 /// The log event of a warning about the configuration.
 pub(crate) const WARNING: &str = "config_warning";
@@ -191,7 +188,7 @@ fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat
         Failure::refused(format!("{name} is invalid:\n{}", lines.join("\n")))
     })?;
     set_log_format(checked.config.log.format);
-    expand_paths(&mut checked.config, file)?;
+    paths::resolve(&mut checked, file)?;
     for (name, replacement) in FOREIGN_VARIABLES {
         checked.warnings.extend(variable(name).map(|_| ConfigProblem {
             location: Location::Variable(name.to_owned()),
@@ -210,44 +207,6 @@ fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat
         });
     }
     Ok(checked)
-}
-
-/// Replaces [`CONFIG_DIR`] in the settings that name a file.
-fn expand_paths(config: &mut Config, file: Option<&Path>) -> Result<(), Failure> {
-    let Config {
-        server,
-        cluster,
-        tls,
-        access,
-        s3,
-        ..
-    } = config;
-    let of_tls = [&mut tls.certificate, &mut tls.key, &mut tls.client_ca];
-    let of_access = [
-        &mut access.rules,
-        &mut access.jwt_keys,
-        &mut access.jwt_secret,
-        &mut access.jwt_previous_secret,
-    ];
-    let of_s3 = [
-        &mut s3.ca_file,
-        &mut s3.access_key_id,
-        &mut s3.secret_access_key,
-        &mut s3.session_token,
-    ];
-    let of_cluster = cluster
-        .iter_mut()
-        .flat_map(|cluster| [&mut cluster.ca, &mut cluster.secret, &mut cluster.previous_secret]);
-    let optional = of_tls.into_iter().chain(of_access).chain(of_s3).chain(of_cluster);
-    for text in optional.flatten().chain([&mut server.data_dir]) {
-        if !text.trim_start_matches(SECRET_FILE_PREFIX).starts_with(CONFIG_DIR) {
-            continue;
-        }
-        let directory = file.and_then(|file| Some(path::absolute(file).ok()?.parent()?.to_str()?.to_owned()));
-        let missing = || Failure::refused(format!("{text}: {CONFIG_DIR} requires --config with a path in UTF-8"));
-        *text = text.replacen(CONFIG_DIR, &directory.ok_or_else(missing)?, 1);
-    }
-    Ok(())
 }
 
 /// The variables that may be settings.

@@ -8,7 +8,7 @@ const RULES: &str = "[anonymous]\non = \"all\"\nrights = [\"metrics\"]\n";
 const OPEN: &str = "access.required = false";
 
 /// The exit code and the messages of `config check` in a directory.
-fn check(directory: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> (Option<i32>, String) {
+pub(super) fn check(directory: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> (Option<i32>, String) {
     let mut command = Command::new(BINARY);
     command
         .args(["config", "check"])

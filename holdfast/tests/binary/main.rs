@@ -14,6 +14,7 @@ mod init;
 #[cfg(target_os = "linux")]
 mod memory;
 mod names;
+mod paths;
 mod privacy;
 mod recovery;
 mod restore;

@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn one_list_of_routes_serves_every_node() {
         let join = ("--join", "127.0.0.1:1,127.0.0.1:2");
-        let Checked { config, warnings } = read(&[("--listen", "localhost:2"), join]).expect("valid");
+        let Checked { config, warnings, .. } = read(&[("--listen", "localhost:2"), join]).expect("valid");
         assert_eq!((config.advertised(), warnings), ("127.0.0.1:2", vec![]));
         assert_eq!(config.cluster.expect("a cluster").routes, ["127.0.0.1:1"]);
         assert_eq!(read(&[("--listen", "0.0.0.0:2"), join]), None);

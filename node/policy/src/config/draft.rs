@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, ops::Range};
 use toml::de::{DeTable, DeValue};
 
 use super::{
-    ColdBackend, Config, Overrides, addresses,
+    Config, Overrides, addresses,
     format::Input,
     problem::{ConfigProblem, Location},
     setting::{Setting, VARIABLE_PREFIX},
@@ -205,12 +205,7 @@ impl Draft {
                 }
             }
         }
-        let mut warnings = addresses::warnings(&self.config);
-        if self.config.s3.bucket.is_some() && self.config.cold.backend != ColdBackend::S3 {
-            let message = "has no effect, so nothing is tiered to it or backed up: set cold.backend = \"s3\"";
-            warnings.push(("s3.bucket", message.to_owned()));
-        }
-        for (key, message) in warnings {
+        for (key, message) in addresses::warnings(&self.config) {
             let location = self.locations.get(key).cloned().unwrap_or(Location::Nowhere);
             self.warn(location, key, message);
         }

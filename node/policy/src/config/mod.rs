@@ -157,6 +157,8 @@ pub struct Checked {
     pub config: Config,
     /// What works, but should be written differently.
     pub warnings: Vec<ConfigProblem>,
+    /// The settings that variables or flags have given.
+    pub overridden: Vec<&'static str>,
 }
 
 /// An invalid configuration.
@@ -195,6 +197,7 @@ impl Config {
             config,
             problems,
             mut warnings,
+            mut locations,
             ..
         } = draft;
         if !problems.is_empty() {
@@ -205,7 +208,9 @@ impl Config {
             Location::Line(line) => line,
             _ => usize::MAX,
         });
-        Ok(Checked { config, warnings })
+        locations.retain(|_, location| matches!(location, Location::Variable(_) | Location::Flag(_)));
+        let overridden = locations.into_keys().collect();
+        Ok(Checked { config, warnings, overridden })
     }
 
     /// As [`Config::read`], without the warnings. Empty text is no file.
