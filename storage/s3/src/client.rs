@@ -1,6 +1,6 @@
 //! Configuration of the SDK's client: options, TLS and credentials.
 
-use std::{io, path::Path};
+use std::{io, path::Path, time::Duration};
 
 use aws_config::Region;
 use aws_sdk_s3::{
@@ -27,12 +27,8 @@ use super::options::S3Options;
 /// The region that most other stores than AWS accept.
 const REGION_ANY: &str = "us-east-1";
 
-/// The defaults of the SDK. Later versions shorten the pauses between attempts, and after a failed refresh of
-/// credentials do not ask their provider for a minute or more, which would stop cold reads and backups for that long.
-#[expect(deprecated, reason = "every version but the latest is")]
-fn behavior() -> BehaviorVersion {
-    BehaviorVersion::v2026_01_12()
-}
+/// The first pause between two attempts. With the SDK's 50 ms, all of them would fall into one brief outage.
+const BACKOFF: Duration = Duration::from_secs(1);
 
 /// The configuration for production: sockets, TLS and timer, and credentials and region from the standard chain where the options
 /// leave them open.
@@ -47,7 +43,7 @@ pub(super) async fn default_config(options: &S3Options) -> io::Result<config::Bu
     let config = if is_complete {
         config::Builder::new()
     } else {
-        let mut chain = aws_config::defaults(behavior()).http_client(http_client(TrustStore::default())?);
+        let mut chain = aws_config::defaults(BehaviorVersion::latest()).http_client(http_client(TrustStore::default())?);
         if let Some(region) = &options.region {
             chain = chain.region(Region::new(region.clone()));
         }
@@ -76,9 +72,9 @@ pub(super) fn build(options: &S3Options, mut config: config::Builder) -> io::Res
         config = config.region(Region::new(REGION_ANY));
     }
     let config = config
-        .behavior_version(behavior())
+        .behavior_version(BehaviorVersion::latest())
         .force_path_style(options.path_style)
-        .retry_config(RetryConfig::standard().with_max_attempts(options.attempts))
+        .retry_config(RetryConfig::standard().with_max_attempts(options.attempts).with_initial_backoff(BACKOFF))
         // Otherwise all clients of the process would share one retry budget.
         .retry_partition(RetryPartition::custom("holdfast").build())
         .timeout_config(

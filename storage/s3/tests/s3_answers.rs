@@ -455,6 +455,43 @@ async fn a_provider_that_refuses_is_not_reported_as_missing_credentials() {
     }
 }
 
+#[tokio::test]
+async fn credentials_are_renewed_minutes_before_they_expire_and_outlast_a_failure_of_their_provider() {
+    /// Fails after its first credentials, which are marked like those of the SDK's providers.
+    #[derive(Debug)]
+    struct Once(Arc<AtomicUsize>);
+    impl ProvideCredentials for Once {
+        fn provide_credentials<'a>(&'a self) -> future::ProvideCredentials<'a>
+        where
+            Self: 'a,
+        {
+            let expiry = std::time::SystemTime::now() + Duration::from_secs(240);
+            let mut credentials = config::Credentials::new("key", "secret", None, Some(expiry), "test");
+            credentials.set_property(aws_credential_types::StaticStabilityEligible::default());
+            future::ProvideCredentials::ready(match self.0.fetch_add(1, Ordering::Relaxed) {
+                0 => Ok(credentials),
+                _ => Err(CredentialsError::provider_error("an outage")),
+            })
+        }
+    }
+    let fake = ScriptedStore::new(|_, _| listed(&[], None)).await;
+    let options = S3Options {
+        access_key_id: None,
+        secret_access_key: None,
+        ..fake.options()
+    };
+    let calls = Arc::new(AtomicUsize::new(0));
+    let config = config::Builder::new()
+        .http_client(aws_smithy_http_client::Builder::new().build_http())
+        .sleep_impl(aws_smithy_async::rt::sleep::TokioSleep::new())
+        .credentials_provider(Once(calls.clone()));
+    let cold = S3ColdStore::with_config(options, config).unwrap();
+    for expected in [1, 2] {
+        cold.list("", None, 1).await.unwrap();
+        assert_eq!(calls.load(Ordering::Relaxed), expected);
+    }
+}
+
 /// A response to ListObjectsV2. Its continuation token is the number of the next key.
 fn listed(keys: &[String], next: Option<usize>) -> Reply {
     let keys: String = keys
