@@ -97,10 +97,8 @@ impl Undo {
         if let Some(remote) = owner.filter(|_| !is_current) {
             // The deletion of what the backup has and the cluster lacks is not backed up yet.
             let existing = existing(remote, selection).await?;
-            let missing = self
-                .history
-                .streams(&|name| selection.contains(name) && !existing.contains(name));
-            let mut missing = missing.map_err(unreadable)?;
+            let mut missing = self.history.streams(&|name| selection.contains(name)).map_err(unreadable)?;
+            missing.retain(|stream| !existing.has(stream));
             missing.retain(|stream| takes_expired || !stream.row.is_expired(clock.now_ms()));
             if let Some(missing) = some_of(&missing) {
                 report.warn(&format!(
@@ -231,7 +229,7 @@ impl Undo {
             let existing = existing(remote, selection).await?;
             for chosen in &mut self.streams {
                 let survivor = self.history.survivor(&chosen.stream).map_err(unreadable)?;
-                chosen.is_duplicate = survivor.is_some() && existing.contains(&chosen.stream.name);
+                chosen.is_duplicate = survivor.is_some() && existing.has_name(&chosen.stream.name);
             }
         }
         Ok(())

@@ -1,10 +1,10 @@
 //! Brings a backup up to date, and says what it cannot tell.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use http::Request;
-use node::backup::restore::{Deletions, History};
-use node::stream::{StreamName, copy::fingerprint};
+use node::backup::restore::{Deletions, History, PastStream};
+use node::stream::{IncarnationToken, StreamName, copy::fingerprint};
 use node::timestamp;
 
 use super::{Moment, UndoRequest, unreadable};
@@ -13,6 +13,7 @@ use crate::{
     client::{
         listing::{StreamPages, buckets},
         remote::{LINEARIZABLE, found},
+        response::header,
         target,
     },
 };
@@ -70,30 +71,48 @@ pub(super) async fn owner(destination: Option<&Remote>, cluster: u128) -> Result
     Ok((theirs == Some(fingerprint(&cluster))).then_some(remote))
 }
 
+/// Streams of a cluster, with their incarnation tokens if it tells them.
+pub(super) struct Existing(BTreeMap<StreamName, Option<u64>>);
+
+impl Existing {
+    /// Whether the cluster has this very stream, and not only another one with its name.
+    pub(super) fn has(&self, stream: &PastStream) -> bool {
+        let token = IncarnationToken::of(&stream.name, &stream.row, stream.restores());
+        (self.0.get(&stream.name)).is_some_and(|found| found.is_none_or(|found| found == u64::from(token)))
+    }
+
+    pub(super) fn has_name(&self, name: &StreamName) -> bool {
+        self.0.contains_key(name)
+    }
+}
+
 /// The selected streams that a server has.
-pub(super) async fn existing(remote: &Remote, selection: &Selection) -> Result<BTreeSet<StreamName>, Failure> {
-    let mut names = BTreeSet::new();
+pub(super) async fn existing(remote: &Remote, selection: &Selection) -> Result<Existing, Failure> {
+    let mut names = BTreeMap::new();
     let (buckets, prefix) = match selection {
         Selection::All => (buckets(remote).await?, ""),
         Selection::Prefix { bucket, prefix } => (vec![bucket.clone()], prefix.as_str()),
         Selection::Names(given) => {
             for name in given.keys() {
                 let url = target::with_query(&remote.stream_url(name)?, &[LINEARIZABLE])?;
-                names.extend(found(remote.call(|| Request::head(&url)).await)?.map(|_| name.clone()));
+                if let Some(head) = found(remote.call(|| Request::head(&url)).await)? {
+                    let token = header(head.headers(), "stream-incarnation").and_then(|token| token.parse().ok());
+                    names.insert(name.clone(), token);
+                }
             }
-            return Ok(names);
+            return Ok(Existing(names));
         }
     };
     for bucket in buckets {
-        let mut pages = StreamPages::new(remote, &bucket, prefix)?;
+        let mut pages = StreamPages::new(remote, &bucket, prefix)?.with_versions()?;
         while let Some(page) = pages.next(remote).await? {
-            names.extend(
-                page.iter()
-                    .map(|entry| StreamName::from_parts(&bucket, &entry.stream_id)),
-            );
+            for entry in page {
+                let token = entry.version.map(|version| version.incarnation);
+                names.insert(StreamName::from_parts(&bucket, &entry.stream_id), token);
+            }
         }
     }
-    Ok(names)
+    Ok(Existing(names))
 }
 
 /// Warnings about the times whose deletions a search cannot see or place. `since_ms` is what the user asked for.

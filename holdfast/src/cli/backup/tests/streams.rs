@@ -170,6 +170,22 @@ fn without_a_period_a_deletion_is_undone_before_it_is_backed_up() {
 }
 
 #[test]
+fn without_a_period_a_recreated_name_does_not_hide_its_deletion() {
+    within(async {
+        let site = Site::start(Some(Duration::ZERO)).await;
+        site.script("PUT chat/used < 1; PUT chat/kept < 2; POST /cluster/backup").await;
+        let since = Moment::DeletedSince(site.now_ms().await);
+        site.script("DELETE chat/used; PUT chat/used < 3").await;
+        for (selection, name) in [("chat/ old/", "old/used"), ("chat/used named", "named")] {
+            site.extract(selection, since).await.unwrap();
+            site.assert_said("lacks the deletion of 1 stream (chat/used)");
+            assert_eq!(site.read(name).await, json!([1]));
+        }
+        site.stop().await;
+    });
+}
+
+#[test]
 fn the_return_of_erased_data_is_announced() {
     with_site(async |site| {
         site.script("PUT users/ann < 1; PUT users/bob < 2; PUT users/eve < 3")
