@@ -22,7 +22,9 @@ const DATA_DIR: &str = "server.data_dir";
 pub(crate) fn resolve(checked: &mut Checked, file: Option<&Path>) -> Result<(), Failure> {
     for (key, prefix, text) in settings(&mut checked.config) {
         // Other values name a variable or a URL.
-        let path = text.strip_prefix(prefix).filter(|path| !path.starts_with('$') && !path.contains("://"));
+        let path = text
+            .strip_prefix(prefix)
+            .filter(|path| !path.starts_with('$') && !path.contains("://"));
         let Some(path) = path else { continue };
         let failure = |message: String| Failure::refused(format!("{key}: {path:?} {message}"));
         let directory = || {
@@ -103,14 +105,20 @@ fn settings(config: &mut Config) -> Vec<(&'static str, &'static str, &mut String
 
 /// Standard input and the pipes of a shell are in no directory.
 fn is_in_other_directory(file: &Path) -> bool {
-    let is_descriptor = !file.is_file() || file.starts_with("/proc") || file.starts_with("/dev/fd") || file == Path::new("/dev/stdin");
-    !is_descriptor && file.parent().is_some_and(|parent| !parent.as_os_str().is_empty() && parent != Path::new("."))
+    let is_descriptor =
+        !file.is_file() || file.starts_with("/proc") || file.starts_with("/dev/fd") || file == Path::new("/dev/stdin");
+    !is_descriptor
+        && file
+            .parent()
+            .is_some_and(|parent| !parent.as_os_str().is_empty() && parent != Path::new("."))
 }
 
 /// A data directory counts only if a node has used it.
 fn is_in_use(key: &str, path: &str) -> bool {
     match key {
-        DATA_DIR => ["journal", IDENTITY].iter().any(|part| Path::new(path).join(part).exists()),
+        DATA_DIR => ["journal", IDENTITY]
+            .iter()
+            .any(|part| Path::new(path).join(part).exists()),
         _ => Path::new(path).exists(),
     }
 }

@@ -67,7 +67,9 @@ pub(crate) async fn last_pass(streams: usize) {
         let prefix = format!("round-{round}/");
         let (base, pass) = (
             format!("{old}/v1/stream/{prefix}"),
-            ["stream", "copy", &prefix, "--mirror", "--yes", "--from", &old, "--url", &new],
+            [
+                "stream", "copy", &prefix, "--mirror", "--yes", "--from", &old, "--url", &new,
+            ],
         );
         write_each("PUT", &base, (0..streams).collect()).await;
         let (first, _) = run(&pass).await;

@@ -71,9 +71,10 @@ pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams
     let result = producer.append_all(input, &mut progress, io).await;
     progress.clear(io);
     result.map_err(|failure| match explain(failure, &progress) {
-        failure if is_named && (progress.appends() > 0 || failure.is_unknown()) => {
-            failure.with_hint(&format!("to resume, repeat the run with --epoch {}", producer.epoch.get()))
-        }
+        failure if is_named && (progress.appends() > 0 || failure.is_unknown()) => failure.with_hint(&format!(
+            "to resume, repeat the run with --epoch {}",
+            producer.epoch.get()
+        )),
         failure => failure,
     })?;
     if progress.appends() == 0 && !args.lines {

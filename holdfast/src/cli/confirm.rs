@@ -53,7 +53,8 @@ impl ConfirmArgs {
         if !json || self.dry_run || io.is_interactive && !self.yes {
             return self.approve(plan, io);
         }
-        self.consent(io).map_err(|failure| failure.about(&printable(&plan.summary)))
+        self.consent(io)
+            .map_err(|failure| failure.about(&printable(&plan.summary)))
     }
 
     fn consent(self, io: &mut IoStreams) -> Result<bool, Failure> {

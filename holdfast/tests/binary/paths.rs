@@ -24,7 +24,10 @@ fn the_paths_of_a_file_are_relative_to_it_and_those_of_flags_are_not() {
     }
     fs::create_dir_all(root.join("data/journal")).unwrap();
     let (code, said) = check(&root, &["etc/node.toml"], &[]);
-    assert!(code == Some(2) && said.contains("only in the working directory"), "{said}");
+    assert!(
+        code == Some(2) && said.contains("only in the working directory"),
+        "{said}"
+    );
 }
 
 #[test]

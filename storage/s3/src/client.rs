@@ -43,7 +43,8 @@ pub(super) async fn default_config(options: &S3Options) -> io::Result<config::Bu
     let config = if is_complete {
         config::Builder::new()
     } else {
-        let mut chain = aws_config::defaults(BehaviorVersion::latest()).http_client(http_client(TrustStore::default())?);
+        let mut chain =
+            aws_config::defaults(BehaviorVersion::latest()).http_client(http_client(TrustStore::default())?);
         if let Some(region) = &options.region {
             chain = chain.region(Region::new(region.clone()));
         }
@@ -74,7 +75,11 @@ pub(super) fn build(options: &S3Options, mut config: config::Builder) -> io::Res
     let config = config
         .behavior_version(BehaviorVersion::latest())
         .force_path_style(options.path_style)
-        .retry_config(RetryConfig::standard().with_max_attempts(options.attempts).with_initial_backoff(BACKOFF))
+        .retry_config(
+            RetryConfig::standard()
+                .with_max_attempts(options.attempts)
+                .with_initial_backoff(BACKOFF),
+        )
         // Otherwise all clients of the process would share one retry budget.
         .retry_partition(RetryPartition::custom("holdfast").build())
         .timeout_config(

@@ -237,11 +237,7 @@ async fn execute(
 ) -> Result<(), Failure> {
     let (order, confirmation) = match command {
         ClusterCommand::Status => return status::run(server, io).await,
-        ClusterCommand::Erase {
-            status,
-            wait,
-            confirm,
-        } => {
+        ClusterCommand::Erase { status, wait, confirm } => {
             let plan = node_transfer::Plan {
                 summary: format!("erase all deleted, trimmed and expired data at {}", server.url),
                 steps: Vec::new(),

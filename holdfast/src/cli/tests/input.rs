@@ -39,10 +39,16 @@ fn an_array_that_is_split_is_reported_with_its_messages() {
 #[test]
 fn lines_stay_apart_within_a_run_and_between_runs() {
     with_server(async |server| {
-        for (kind, expected) in [("text", "1\r\n\n23\n4\n"), ("bytes", "1\r\n\n23\n4\n"), ("json", "1\n23\n4\n")] {
+        for (kind, expected) in [
+            ("text", "1\r\n\n23\n4\n"),
+            ("bytes", "1\r\n\n23\n4\n"),
+            ("json", "1\n23\n4\n"),
+        ] {
             server.succeed(&format!("create {kind} -t {kind}"), b"").await;
             for input in ["1\r\n\n23", "4"] {
-                server.succeed(&format!("append {kind} --lines"), input.as_bytes()).await;
+                server
+                    .succeed(&format!("append {kind} --lines"), input.as_bytes())
+                    .await;
             }
             assert_eq!(server.succeed(&format!("read {kind}"), b"").await, expected.as_bytes());
         }

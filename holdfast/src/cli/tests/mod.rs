@@ -221,7 +221,9 @@ fn a_large_input_is_appended_in_pieces_and_stored_once() {
         assert_eq!(result["appends"], 4, "3.5 million bytes in pieces of a MiB: {result}");
         assert!(server.succeed("read raw", b"").await == bytes);
         // A repeated run is a duplicate, also with several pieces in flight.
-        server.succeed("append raw --producer p --epoch 0 --in-flight 4", &bytes).await;
+        server
+            .succeed("append raw --producer p --epoch 0 --in-flight 4", &bytes)
+            .await;
         assert!(server.succeed("read raw", b"").await == bytes);
         // With another epoch it is not.
         server

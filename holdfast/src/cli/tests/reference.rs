@@ -60,7 +60,9 @@ async fn check_bytes(server: &ReferenceServer) {
     server.succeed(&format!("create {raw} --ttl 600s"), b"").await;
     // A repeated run is stored once, though it takes several appends.
     for _ in 0..2 {
-        server.succeed(&format!("append {raw} --producer p --epoch 0"), &bytes).await;
+        server
+            .succeed(&format!("append {raw} --producer p --epoch 0"), &bytes)
+            .await;
     }
     assert!(server.succeed(&format!("read {raw}"), b"").await == bytes);
     let info = String::from_utf8(server.succeed(&format!("info {raw}"), b"").await).unwrap();

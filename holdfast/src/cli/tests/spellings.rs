@@ -121,8 +121,12 @@ fn a_time_after_which_data_is_lost_needs_a_unit() {
         "create a --retention-age",
         "update a --retention-age",
     ] {
-        let parse = |value| <super::CommandLine as clap::Parser>::try_parse_from(format!("stream {line} {value}").split(' '));
+        let parse =
+            |value| <super::CommandLine as clap::Parser>::try_parse_from(format!("stream {line} {value}").split(' '));
         assert!(parse("2d").is_ok(), "{line}");
-        assert!(parse("2").is_err_and(|error| error.to_string().contains("2s for seconds")), "{line}");
+        assert!(
+            parse("2").is_err_and(|error| error.to_string().contains("2s for seconds")),
+            "{line}"
+        );
     }
 }

@@ -40,7 +40,13 @@ fn a_named_producer_stores_each_run_unless_that_repeats_an_epoch() {
         server.succeed("create m -t json", b"").await;
         let line = "append m --lines --producer nightly";
         // The last two runs have the same input, and follow an epoch that is ahead of every clock.
-        for (epoch, input) in [("", "1"), ("", "2"), ("--epoch 9000000000000000", "3"), ("", "4"), ("", "4")] {
+        for (epoch, input) in [
+            ("", "1"),
+            ("", "2"),
+            ("--epoch 9000000000000000", "3"),
+            ("", "4"),
+            ("", "4"),
+        ] {
             server.succeed(&format!("{line} {epoch}"), input.as_bytes()).await;
         }
         let resume = "--epoch 9000000000000003";

@@ -138,7 +138,8 @@ fn a_cluster_is_copied_and_then_mirrored() {
 
         new.http(&format!("POST chat/fork {JSON}"), "3").await;
         new.http("PUT chat/later", "").await;
-        new.expect(&format!("{copy} --mirror --yes"), b"", 1, "later writes").await;
+        new.expect(&format!("{copy} --mirror --yes"), b"", 1, "later writes")
+            .await;
         new.http("HEAD chat/later", "").await;
     });
 }

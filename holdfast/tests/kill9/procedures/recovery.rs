@@ -118,7 +118,10 @@ fn spread_groups_are_recovered_from_several_directories() {
         assert_eq!(directory::checksums(&cluster[2].data_dir()), before);
 
         let mut before = directory::checksums(&other);
-        cluster[2].offline(&format!("recover --lost 1,4 {from}")).await.assert(0, &[]);
+        cluster[2]
+            .offline(&format!("recover --lost 1,4 {from}"))
+            .await
+            .assert(0, &[]);
         let mut after = directory::checksums(&other);
         assert!(after.remove(Path::new("stopped")).is_some(), "the directory is fenced");
         let identity = before.remove(Path::new("identity"));

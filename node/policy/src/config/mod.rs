@@ -210,7 +210,11 @@ impl Config {
         });
         locations.retain(|_, location| matches!(location, Location::Variable(_) | Location::Flag(_)));
         let overridden = locations.into_keys().collect();
-        Ok(Checked { config, warnings, overridden })
+        Ok(Checked {
+            config,
+            warnings,
+            overridden,
+        })
     }
 
     /// As [`Config::read`], without the warnings. Empty text is no file.

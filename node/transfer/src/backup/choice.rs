@@ -97,7 +97,10 @@ impl Undo {
         if let Some(remote) = owner.filter(|_| !is_current) {
             // The deletion of what the backup has and the cluster lacks is not backed up yet.
             let existing = existing(remote, selection).await?;
-            let mut missing = self.history.streams(&|name| selection.contains(name)).map_err(unreadable)?;
+            let mut missing = self
+                .history
+                .streams(&|name| selection.contains(name))
+                .map_err(unreadable)?;
             missing.retain(|stream| !existing.has(stream));
             missing.retain(|stream| takes_expired || !stream.row.is_expired(clock.now_ms()));
             if let Some(missing) = some_of(&missing) {

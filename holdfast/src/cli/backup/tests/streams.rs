@@ -147,7 +147,8 @@ fn by_default_a_deletion_is_undone_after_it_is_backed_up() {
         })
         .await;
         let since = Moment::DeletedSince(site.now_ms().await);
-        site.script("POST chat/1 < 2; DELETE chat/1; POST /cluster/backup").await;
+        site.script("POST chat/1 < 2; DELETE chat/1; POST /cluster/backup")
+            .await;
         site.extract("chat/", since).await.unwrap();
         assert_eq!(site.read("chat/1").await, json!([1, 2]));
         site.stop().await;
@@ -173,7 +174,8 @@ fn without_a_period_a_deletion_is_undone_before_it_is_backed_up() {
 fn without_a_period_a_recreated_name_does_not_hide_its_deletion() {
     within(async {
         let site = Site::start(Some(Duration::ZERO)).await;
-        site.script("PUT chat/used < 1; PUT chat/kept < 2; POST /cluster/backup").await;
+        site.script("PUT chat/used < 1; PUT chat/kept < 2; POST /cluster/backup")
+            .await;
         let since = Moment::DeletedSince(site.now_ms().await);
         site.script("DELETE chat/used; PUT chat/used < 3").await;
         for (selection, name) in [("chat/ old/", "old/used"), ("chat/used named", "named")] {

@@ -70,7 +70,12 @@ fn without_the_privilege_a_copy_says_what_it_omits_and_still_knows_its_direction
                 "are omitted: setting them needs the permission `operate`",
             ),
             ("writer", "append chat/1", 0, ""),
-            ("writer", "copy chat/ next/ --mirror --yes", 0, "copied 1 stream, 3 bytes"),
+            (
+                "writer",
+                "copy chat/ next/ --mirror --yes",
+                0,
+                "copied 1 stream, 3 bytes",
+            ),
             ("reader", "copy chat/ next/", 0, "1 unchanged"),
             ("operator", "copy chat/ open/", 0, "and that to close streams"),
             ("writer", "copy next/ chat/ --mirror", 1, "reverse of an earlier copy"),
