@@ -27,7 +27,7 @@ impl TestServer {
     }
 
     /// Sends `METHOD PATH HEADER=VALUE…`, which must succeed. A relative path names a stream.
-    async fn http(&self, line: &str, body: impl AsRef<[u8]>) -> (String, String) {
+    pub(super) async fn http(&self, line: &str, body: impl AsRef<[u8]>) -> (String, String) {
         let words: Vec<&str> = line.split(' ').collect();
         let root = if words[1].starts_with('/') { "" } else { "/v1/stream/" };
         let mut request = Request::builder().method(words[0]).uri(self.base() + root + words[1]);
