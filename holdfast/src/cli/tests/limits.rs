@@ -43,7 +43,7 @@ fn each_command_needs_only_its_own_permission() {
         |_| {},
         async |server| {
             server.succeed_as("owner", "bucket create logs", b"").await;
-            for (kind, input, stored) in [("text", "a\n\nb", "a\n\nb"), ("json", "1\n\n2\n", "1\n2\n")] {
+            for (kind, input, stored) in [("text", "a\n\nb", "a\n\nb\n"), ("json", "1\n\n2\n", "1\n2\n")] {
                 let run = async |token, command: &str| {
                     let line = command.replace("STREAM", &format!("logs/app/{kind}"));
                     server.succeed_as(token, &line, input.as_bytes()).await

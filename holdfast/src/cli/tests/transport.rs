@@ -63,7 +63,8 @@ fn a_redirect_keeps_tls_and_takes_the_token_only_to_a_configured_node() {
 fn the_url_of_a_stream_gets_the_token_only_at_a_configured_node() {
     with_certificate(async |_, _| {
         for is_configured in [true, false] {
-            let server = MockServer::start(None, vec![error("401 Unauthorized", "unauthorized"); 3]).await;
+            let server =
+                MockServer::start(None, vec![error("401 No\nWWW-Authenticate: Bearer", "unauthorized"); 3]).await;
             let own = format!("http://{}", server.address);
             let nodes = if is_configured {
                 own.as_str()

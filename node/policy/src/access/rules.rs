@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn an_entry_for_a_new_token_is_read_back() {
-        let on = ["chat/\"a\\b".to_owned()];
+        let on = ["chat/\"a\\b/".to_owned()];
         let new = NewToken {
             name: "a \"b\"",
             token: "secret",

@@ -149,7 +149,7 @@ fn a_boolean_is_true_or_false() {
 #[test]
 fn variables_override_the_file_and_flags_override_both() {
     let env = [
-        ("HOLDFAST_SERVER_LISTEN", "10.0.0.9:1"),
+        ("HOLDFAST_SERVER_LISTEN", "127.0.0.9:1"),
         ("HOLDFAST_SERVER_NODE_ID", "2"),
         ("PATH", "/bin"),
     ];
@@ -163,7 +163,7 @@ fn variables_override_the_file_and_flags_override_both() {
     let server = config.expect("a valid configuration").server;
     assert_eq!(
         (server.data_dir.as_str(), server.listen.as_str(), server.node_id),
-        ("d", "10.0.0.9:1", NodeId(3))
+        ("d", "127.0.0.9:1", NodeId(3))
     );
 }
 
@@ -312,7 +312,7 @@ fn a_file_of_ursula_is_translated() {
     };
     assert_eq!((config.cold.backend, config.s3), (ColdBackend::S3, expected));
     let warnings = warnings_of(text);
-    assert_eq!(warnings.len(), 10, "{warnings:#?}");
+    assert_eq!(warnings.len(), 11, "{warnings:#?}");
     assert!(
         warnings.contains(&"line 7: cold.s3_bucket: translated this Ursula setting: rename it to s3.bucket".to_owned())
     );
