@@ -79,6 +79,12 @@ pub(crate) fn sole_source(origin: Option<CopyOrigin>) -> Option<u64> {
     )
 }
 
+/// Whether all data of a stream came from this cluster. A copy without history does not record its cluster.
+pub(crate) fn is_unmodified_copy_from(origin: Option<CopyOrigin>, cluster: Option<u64>) -> bool {
+    let recorded = origin.and_then(|origin| origin.source.cluster);
+    sole_source(origin).is_some() && (recorded.is_none() || recorded == cluster)
+}
+
 /// What one side of a transfer has under a name. Each part may be unknown or absent.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Side {

@@ -156,10 +156,11 @@ impl<'a> Pass<'a> {
         }
         drop(inspections);
         self.check_direction()?;
-        steps.extend(self.survey.surplus.iter().map(|(name, version)| {
-            let is_copy = lineage::sole_source(version.and_then(|version| version.origin)).is_some();
-            format!("delete {name}{}", if is_copy { ", an unmodified copy" } else { "" })
-        }));
+        // A move back must also remove the originals whose copies have been deleted.
+        if !self.transfer.allow_reverse {
+            self.spare_own_streams().await?;
+        }
+        steps.extend(self.survey.surplus.iter().map(|(name, _)| format!("delete {name}")));
         let stream_steps = steps.len();
         for item in &self.subscriptions {
             match self.destination.replaces(item).await {
@@ -183,6 +184,34 @@ impl<'a> Pass<'a> {
         );
         self.destination.replaceable.extend(replaced);
         Ok(Plan { summary, steps })
+    }
+
+    /// Keeps the streams that the source lacks, unless all their data came from there. Clients may have moved already.
+    async fn spare_own_streams(&mut self) -> Result<(), Failure> {
+        let (to, source) = (self.to, self.from.capabilities().await?.map(|server| server.cluster));
+        let is_from_source = |origin| lineage::is_unmodified_copy_from(origin, source);
+        let checks = stream::iter(std::mem::take(&mut self.survey.surplus)).map(|(name, listed)| async move {
+            let mut is_copy = is_from_source(listed.and_then(|version| version.origin));
+            if !is_copy {
+                // A listing does not show the origin of a copy without history.
+                let mut stream = ServerStream::new(to, to.stream_url(&name)?);
+                is_copy = stream.open().await?.is_some() && is_from_source(stream.origin);
+            }
+            Ok::<_, Failure>((name, listed, is_copy))
+        });
+        let (mut checks, mut kept) = (checks.buffered(self.transfer.jobs), Vec::new());
+        while let Some((name, listed, is_copy)) = checks.try_next().await? {
+            match is_copy {
+                true => self.survey.surplus.push((name, listed)),
+                false => kept.push(name),
+            }
+        }
+        if let Some(first) = kept.first() {
+            let count = counted(kept.len() as u64, "stream");
+            let warning = format!("kept {count} with data that is not from the source, such as {first}");
+            self.transfer.report.warn(&warning);
+        }
+        Ok(())
     }
 
     fn check_direction(&self) -> Result<(), Failure> {

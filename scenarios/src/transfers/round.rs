@@ -128,9 +128,9 @@ impl Round {
         let file = MemoryArchive::named(&format!("all.{format}"));
         let [sources, copies] = [&self.source, &self.destination].map(|to| KEPT.map(|name| format!("{to}/{name}")));
         let [expiring, retained] = VOLATILE.map(|name| format!("{}/{name}", self.source));
-        // Two names just outside of the selection, and one within it that only a mirror may delete.
+        // Two names just outside of the selection, and one within it that is no copy.
         let mut others = vec![beside(&self.source, "base"), beside(&self.destination, "near")];
-        let has_own = self.kind != Kind::Mirror && (self.scope == Scope::Prefix || client.one_in(3));
+        let has_own = self.scope == Scope::Prefix || client.one_in(3);
         others.extend(has_own.then(|| format!("{}/own", self.destination)));
         join_all(others.iter().map(|path| client.create(path, "text/plain", &[]))).await;
         let untouched = self.versions(&others).await;

@@ -382,6 +382,7 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         "holdfast/src/inspect.rs",
         "holdfast/src/log/",
         "holdfast/src/ownership.rs",
+        "holdfast/src/paths.rs",
         "holdfast/src/recover.rs",
         "holdfast/src/reload.rs",
         "holdfast/src/restart.rs",

@@ -32,10 +32,11 @@ fn a_command_that_deletes_changes_nothing_in_a_dry_run_or_if_it_is_declined() {
             ("chat/new", event),
             ("chat/other", "1"),
             ("next/other", "2"),
-            ("next/extra", "3"),
+            ("extra", "3"),
         ] {
             server.http(&format!("PUT {name} {JSON}"), body).await;
         }
+        server.succeed("copy extra next/extra", b"").await;
         let state = async || server.http("GET /next/streams?versions=true", "").await;
         for (line, plan) in [
             (
@@ -84,6 +85,26 @@ fn a_mirror_rejects_its_own_cluster_and_the_reverse_of_a_copy() {
         assert_eq!(old.succeed("ls --all", b"").await, b"chat/2\n");
         old.expect(&(mirror(new) + " --allow-reverse"), b"", 0, "1 deleted")
             .await;
+    });
+}
+
+#[test]
+fn a_mirror_deletes_only_unmodified_copies_from_its_source() {
+    with_two_servers(async |old, new| {
+        let mirror = format!("copy chat/ --mirror --yes --from {}", old.base());
+        for name in ["stays", "deleted", "continued"] {
+            old.http(&format!("PUT chat/{name} {JSON}"), "1").await;
+        }
+        new.succeed(&mirror, b"").await;
+        for name in ["deleted", "continued"] {
+            old.http(&format!("DELETE chat/{name}"), "").await;
+        }
+        new.http(&format!("POST chat/continued {JSON}"), "2").await;
+        new.http("PUT chat/own", "3").await;
+        new.succeed("copy chat/own chat/own-copy", b"").await;
+        new.expect(&mirror, b"", 0, "kept 3 streams").await;
+        let names = new.succeed("ls chat", b"").await;
+        assert_eq!(names, b"chat/continued\nchat/own\nchat/own-copy\nchat/stays\n");
     });
 }
 
