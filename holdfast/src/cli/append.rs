@@ -55,7 +55,7 @@ pub(super) async fn append(server: &Server, args: AppendArgs, io: &mut IoStreams
         split,
         is_utf8: split == Split::Json || split == Split::Text && !has_wide_charset(&content_type),
         lines: args.lines,
-        strip_newlines: args.strip_newlines,
+        joined: args.joined,
         split_arrays: args.split_arrays,
     };
     let input = std::mem::replace(&mut io.stdin, Box::new(std::io::empty()));

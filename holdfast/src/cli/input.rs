@@ -120,7 +120,7 @@ pub(super) struct Format {
     /// Whether the stream is meant to hold UTF-8.
     pub(super) is_utf8: bool,
     pub(super) lines: bool,
-    pub(super) strip_newlines: bool,
+    pub(super) joined: bool,
     pub(super) split_arrays: bool,
 }
 
@@ -199,7 +199,7 @@ impl Input {
             }
             let (body, is_wrapped) = match self.format.split {
                 Split::Json => self.json_line(&line),
-                _ if self.format.strip_newlines => (without_line_break(&line).to_vec(), false),
+                _ if self.format.joined => (without_line_break(&line).to_vec(), false),
                 _ if line.ends_with(b"\n") => (line, false),
                 // The first line of the next run would continue it.
                 _ => ([&line[..], b"\n"].concat(), false),
@@ -313,7 +313,7 @@ mod tests {
             split,
             is_utf8: false,
             lines: false,
-            strip_newlines: false,
+            joined: false,
             split_arrays: false,
         }
     }

@@ -330,7 +330,7 @@ struct AppendArgs {
     lines: bool,
     /// With --lines: drop line breaks and empty lines, so that a read returns the lines joined, as the tokens of a text.
     #[arg(long, requires = "lines")]
-    strip_newlines: bool,
+    joined: bool,
     /// With --lines on a JSON stream: store each element of a line that is an array as a message.
     #[arg(long, requires = "lines")]
     split_arrays: bool,

@@ -36,6 +36,10 @@ impl Transport for Connections {
         Ok(Response::from_parts(head, chunks.boxed_local()))
     }
 
+    fn has_access_token(&self) -> bool {
+        self.0.access_token.is_some()
+    }
+
     fn attribute(&self, failure: Failure) -> Failure {
         self.0.attribute(failure)
     }

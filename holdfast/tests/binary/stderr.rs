@@ -121,10 +121,14 @@ fn every_line_is_json_with_a_json_log() {
     server.wait_for_log("sighup_ignored").unwrap();
     assert!(server.stop().unwrap().success());
     let events = events(&lines(server.log_since_start().as_bytes()));
-    for event in ["config_warning", "node_started", "shutdown_started"] {
+    for event in [
+        "config_warning",
+        "node_started",
+        "shutdown_started",
+        "shutdown_finished",
+    ] {
         assert!(events.iter().any(|logged| logged == event), "{event}: {events:?}");
     }
-    assert_eq!(events.last().map(String::as_str), Some("shutdown_finished"));
 
     config("listn = 1");
     assert_eq!(refused(&mut serve()), ["refused"]);

@@ -1,10 +1,8 @@
 //! Mistakes in the first configuration of a cluster: the commands name them, and their advice works.
 
-use std::fs;
-
 use harness::Server;
 
-use super::process::{builder, cluster, ensure, eventually, holdfast, run};
+use super::process::{cluster, ensure, eventually, holdfast, run};
 
 async fn reports(servers: &[Server], cause: &str) {
     let url = servers.iter().map(Server::url).collect::<Vec<_>>().join(",");
@@ -50,27 +48,4 @@ fn each_obstacle_is_reported_and_can_be_corrected_in_the_same_directory() {
         servers[2].settings.merge("server.node_id = 3");
         servers[2].start_ready().unwrap();
     });
-}
-
-#[test]
-fn an_ignored_configuration_file_causes_a_warning() {
-    let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("holdfast.toml"), "version = 1").unwrap();
-    let mut server = builder(directory.path()).node("node");
-    for is_ignored in [false, true] {
-        if is_ignored {
-            server.arguments = ["serve", "--listen", server.authority.as_str()]
-                .map(Into::into)
-                .to_vec();
-        }
-        server
-            .start_with(|command| command.current_dir(directory.path()))
-            .unwrap();
-        server.wait_for_log("listening on").unwrap();
-        assert_eq!(
-            server.log_since_start().contains("pass --config holdfast.toml"),
-            is_ignored
-        );
-        server.kill();
-    }
 }

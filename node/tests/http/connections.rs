@@ -261,6 +261,8 @@ fn only_http_1_1_requires_one_host_header() {
                 (" HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n", "400"),
                 (" HTTP/1.1\r\nHost: x/y\r\n", "400"),
                 (" HTTP/1.0\r\n", "200"),
+                // As nginx forwards a request.
+                (" HTTP/1.0\r\nHost: localhost\r\n", "403"),
             ] {
                 let request = format!("GET {path}{rest}Connection: close\r\n\r\n");
                 let received = server.raw(request.as_bytes(), SOON).await;

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::{
     access::{WRITER, ruled, with_rules},
+    live::{Event, Events},
     server::{Server, TEXT, code, header, with_config, with_server, within},
 };
 
@@ -125,6 +126,8 @@ fn a_local_member_keeps_its_vote_but_serves_no_client_once_another_has_rules() {
         cluster.node(1).create("chat/a").await;
         let authorization = format!("Bearer {WRITER}");
         let writer = [TEXT[0], ("authorization", &authorization)];
+        let mut events = Events::open(cluster.node(3), "chat/a?offset=now&live=sse").await;
+        assert!(matches!(events.next().await, Event::Control(_)));
         for number in 1..=3 {
             cluster.reinstall(number, protect);
             cluster.restart(number).await;
@@ -151,6 +154,9 @@ fn a_local_member_keeps_its_vote_but_serves_no_client_once_another_has_rules() {
                         .to_string()
                         .contains("has no access rules")
                 );
+            }
+            if number == 1 {
+                assert_eq!(events.next().await, Event::End);
             }
         }
         assert_eq!(cluster.node(3).call("GET", "chat/a", &writer, b"").await.body(), "xxx");

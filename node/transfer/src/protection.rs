@@ -37,40 +37,60 @@ impl Protection {
         }
     }
 
-    pub(crate) async fn of_server(remote: &Remote) -> Result<Self, Failure> {
+    /// That of an archive or a backup. Earlier ones do not record it, but only a protected cluster revokes tokens.
+    pub(crate) fn stored(is_protected: bool, revoked: Option<RevokedTokens>) -> Self {
+        Self {
+            is_protected: is_protected || revoked.as_ref().is_some_and(|tokens| !tokens.is_empty()),
+            revoked,
+        }
+    }
+
+    /// That of a server that does not tell: another server of the protocol, or a proxy that forwards only streams.
+    pub(crate) fn presumed(remote: &Remote) -> Self {
+        Self {
+            is_protected: remote.server.has_access_token(),
+            revoked: None,
+        }
+    }
+
+    /// `None` if the server does not tell.
+    pub(crate) async fn of_server(remote: &Remote) -> Result<Option<Self>, Failure> {
         let capabilities = remote.capabilities().await?;
-        let is_protected = match capabilities.and_then(|server| server.is_protected) {
-            Some(is_protected) => is_protected,
-            // The server is of an earlier version, or the token may only write.
-            None => reports_access_control(remote).await?,
-        };
         let revoked = capabilities.and_then(|server| server.revoked_tokens.clone());
-        Ok(Self { is_protected, revoked })
+        let is_protected = match capabilities.and_then(|server| server.is_protected) {
+            Some(is_protected) => Some(is_protected),
+            // The server is of an earlier version, or the token may only write.
+            None => (own_access(remote).await?).and_then(|own| own["access_control"].as_bool()),
+        };
+        Ok(is_protected.map(|is_protected| Self { is_protected, revoked }))
     }
 
     /// Passes it on to a server, before any data is written there.
     pub(crate) async fn apply(self, to: &Remote, transfer: &Transfer) -> Result<(), Failure> {
-        // Earlier archives and backups do not record their protection, but only a protected cluster revokes tokens.
-        let is_protected = self.is_protected || self.revoked.as_ref().is_some_and(|tokens| !tokens.is_empty());
-        if !is_protected && self.revoked.is_some() {
+        if self == Self::unchanged() {
             return Ok(());
         }
-        let destination = Self::of_server(to).await?;
-        let shortfall = match self.revoked {
-            _ if !destination.is_protected && !is_protected => return Ok(()),
+        let destination = Self::of_server(to).await?.unwrap_or_default();
+        match self.revoked {
+            _ if !destination.is_protected && !self.is_protected => Ok(()),
             _ if !destination.is_protected => {
-                let why = format!("the source has access rules, but {} needs no access token", to.origin());
-                return tolerate(transfer, "access rules", &why, "give it access rules");
+                let why = format!(
+                    "the source needs an access token, but {} has no access rules",
+                    to.origin()
+                );
+                tolerate(transfer, "access rules", &why, "give it access rules")
             }
-            Some(tokens) => revoke(tokens, &destination.revoked.unwrap_or_default(), to, transfer).await?,
-            None if is_protected => Some("the tokens that the source has revoked are unknown".to_owned()),
+            Some(tokens) => revoke(tokens, &destination.revoked.unwrap_or_default(), to, transfer).await,
+            None if self.is_protected => {
+                let why = "the source does not tell which tokens it has revoked";
+                let remedy = "use a source that serves /v1/copy to your token, or an intact archive";
+                tolerate(transfer, REVOCATIONS, why, remedy)
+            }
             None => {
-                transfer.report.omit(REVOCATIONS, "the source does not record any");
-                None
+                transfer.report.omit(REVOCATIONS, "those of the source are unknown");
+                Ok(())
             }
-        };
-        let remedy = "use access tokens with the permission `operate`";
-        shortfall.map_or(Ok(()), |why| tolerate(transfer, REVOCATIONS, &why, remedy))
+        }
     }
 }
 
@@ -84,57 +104,78 @@ fn tolerate(transfer: &Transfer, what: &'static str, why: &str, remedy: &str) ->
     Ok(())
 }
 
-/// Revokes the tokens that a server has not revoked yet. Returns why some of them stay valid, if so.
+/// Revokes the tokens that a server has not revoked yet.
 async fn revoke(
     mut tokens: RevokedTokens,
     known: &RevokedTokens,
     to: &Remote,
     transfer: &Transfer,
-) -> Result<Option<String>, Failure> {
+) -> Result<(), Failure> {
     tokens.retain(|id, _| !known.contains_key(id));
+    if tokens.is_empty() {
+        return Ok(());
+    }
+    let describe = |(id, name): (&String, &String)| match name.is_empty() || name == id {
+        true => printable(id),
+        false => printable(&format!("{name} ({id})")),
+    };
+    let list = |tokens: &RevokedTokens| {
+        let names = Vec::from_iter(tokens.iter().map(describe)).join(", ");
+        format!("{} of the source: {names}", counted(tokens.len() as u64, "revocation"))
+    };
+    // Beforehand, so that a dry run finds it too.
+    let remedy = match own_access(to).await? {
+        None => Some("name a destination that serves /cluster/, which a proxy may not forward"),
+        Some(own) if (own["permissions"].as_array().into_iter().flatten()).any(|right| right == "operate") => None,
+        Some(_) => Some("use an access token with the permission `operate` at the destination"),
+    };
+    if let Some(remedy) = remedy {
+        return tolerate(
+            transfer,
+            REVOCATIONS,
+            &format!("cannot apply {}", list(&tokens)),
+            remedy,
+        );
+    }
+    if transfer.dry_run {
+        transfer.report.warn(&format!("would apply {}", list(&tokens)));
+        return Ok(());
+    }
     let url = target::stream(to.url(), "/cluster/revoke-token")?;
-    let (mut revoked, mut rejected, mut cause) = (Vec::new(), Vec::new(), None);
-    for (id, name) in tokens {
-        let description = printable(&match name.is_empty() || name == id {
-            true => id.clone(),
-            false => format!("{name} ({id})"),
-        });
-        if transfer.dry_run {
-            revoked.push(description);
-            continue;
-        }
-        let body = Bytes::from(json!(RevokeToken { name: id }).to_string());
+    let mut applied = RevokedTokens::new();
+    let mut rejection = None;
+    while let Some(token) = tokens.first_entry() {
+        let body = Bytes::from(
+            json!(RevokeToken {
+                name: token.key().clone()
+            })
+            .to_string(),
+        );
         match to.send(|| Request::post(&url), body).await {
-            Ok(_) => revoked.push(description),
+            Ok(_) => applied.extend([token.remove_entry()]),
             Err(failure) if is_general(&failure) => return Err(failure),
+            // A revocation is permanent, so no further one is applied for a transfer that then fails.
+            Err(failure) if !transfer.allow_unprotected => {
+                rejection = Some(format!("cannot apply {} ({failure})", list(&tokens)));
+                break;
+            }
             Err(failure) => {
-                rejected.push(description);
-                cause.get_or_insert(failure);
+                let why = format!("cannot apply {} ({failure})", list(&[token.remove_entry()].into()));
+                transfer.report.warn(&why);
             }
         }
     }
-    let list = |tokens: &[String]| {
-        format!(
-            "{} of the source: {}",
-            counted(tokens.len() as u64, "revocation"),
-            tokens.join(", ")
-        )
-    };
-    if !revoked.is_empty() {
-        let verb = if transfer.dry_run { "would apply" } else { "applied" };
-        transfer.report.warn(&format!("{verb} {}", list(&revoked)));
+    if !applied.is_empty() {
+        transfer.report.warn(&format!("applied {}", list(&applied)));
     }
-    Ok(cause.map(|cause| format!("cannot apply {} ({cause})", list(&rejected))))
+    rejection.map_or(Ok(()), |why| tolerate(transfer, REVOCATIONS, &why, "remove that cause"))
 }
 
-/// `false` also if the server lacks the route, as other servers of the protocol do.
-async fn reports_access_control(remote: &Remote) -> Result<bool, Failure> {
+/// What a server reports of the access token; `None` if it lacks the route, as other servers of the protocol do.
+async fn own_access(remote: &Remote) -> Result<Option<Value>, Failure> {
     let url = target::stream(remote.url(), "/cluster/permissions")?;
     match remote.call(|| Request::get(&url)).await {
-        Err(failure) if failure.status().is_some() && !failure.is_transient() => Ok(false),
-        response => {
-            let own = serde_json::from_slice::<Value>(response?.body());
-            Ok(own.is_ok_and(|own| own["access_control"] == true))
-        }
+        Err(failure) if failure.status().is_some() && !failure.is_transient() => Ok(None),
+        response => Ok(serde_json::from_slice(response?.body()).ok()),
     }
 }

@@ -102,8 +102,9 @@ impl<'a> Source for ServerSource<'a> {
         }
         // Named streams may be on any server of the protocol, which is sent no further request.
         if matches!(self.transfer.selection, Selection::Names(_)) && self.remote.capabilities().await?.is_none() {
-            return Ok(Protection::default());
+            return Ok(Protection::presumed(self.remote));
         }
-        Protection::of_server(self.remote).await
+        let told = Protection::of_server(self.remote).await?;
+        Ok(told.unwrap_or_else(|| Protection::presumed(self.remote)))
     }
 }

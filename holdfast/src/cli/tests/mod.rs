@@ -400,7 +400,7 @@ fn lines_are_stored_once_and_in_order() {
         let input = b"\xff\xfe\n\n\0\r\nend";
         for (name, flags, expected) in [
             ("kept", "", &b"\xff\xfe\n\n\0\r\nend\n"[..]),
-            ("stripped", "--strip-newlines", b"\xff\xfe\0end"),
+            ("stripped", "--joined", b"\xff\xfe\0end"),
         ] {
             server.succeed(&format!("create {name}"), b"").await;
             server.succeed(&format!("append {name} --lines {flags}"), input).await;

@@ -86,6 +86,22 @@ fn the_url_of_a_stream_gets_the_token_only_at_a_configured_node() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the command reads a file with the token")]
+fn a_source_that_gets_a_token_and_reports_no_rules_counts_as_protected() {
+    super::with_server(async |server| {
+        let proxy = MockServer::start(None, vec![response("404 Not Found", ""); 8]).await;
+        let token = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&token, "secret").unwrap();
+        let line = format!(
+            "copy a --from {} --from-token-file {}",
+            proxy.address,
+            token.path().display()
+        );
+        server.expect(&line, b"", 1, "--allow-unprotected").await;
+    });
+}
+
+#[test]
 fn an_order_goes_to_the_next_node_after_a_503_but_not_after_an_unknown_outcome() {
     with_certificate(async |_, _| {
         for (head, code, is_repeated) in [

@@ -1,7 +1,7 @@
 //! The requests that a local node rejects. It listens only on loopback, but a browser or a proxy on its machine also
 //! sends requests there on behalf of others.
 
-use http::{HeaderMap, HeaderName, HeaderValue, Uri, header, request::Parts, uri::Authority};
+use http::{HeaderMap, HeaderName, HeaderValue, Uri, Version, header, request::Parts, uri::Authority};
 use node_policy::config::is_loopback_host;
 
 use super::errors::{ApiError, ErrorCode};
@@ -29,7 +29,7 @@ fn foreign_cause(head: &Parts, is_listed: impl Fn(&str) -> bool) -> Option<&'sta
     if !head.uri.authority().is_none_or(is_own_host) || !headers.get_all(header::HOST).iter().all(is_own) {
         return Some("the request names another host than localhost");
     }
-    if is_forwarded(headers) {
+    if is_forwarded(head) {
         return Some("a proxy has forwarded the request");
     }
     let is_allowed = |page: &str| is_own_page(page) || is_listed(page);
@@ -42,14 +42,25 @@ fn foreign_cause(head: &Parts, is_listed: impl Fn(&str) -> bool) -> Option<&'sta
 }
 
 /// Whether a request has a header by which proxies, tunnels and load balancers name the client that they act for.
-pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
-    headers.keys().map(HeaderName::as_str).any(|name| {
-        name.starts_with("x-forwarded-")
-            || matches!(
-                name,
-                "forwarded" | "via" | "x-real-ip" | "x-client-ip" | "true-client-ip" | "cf-connecting-ip" | "cdn-loop"
-            )
-    })
+/// A bare `proxy_pass` of nginx adds none. Up to version 1.28 it can be told by `Connection: close`, which HTTP/1.0 implies.
+pub(super) fn is_forwarded(Parts { headers, version, .. }: &Parts) -> bool {
+    let is_nginx = *version == Version::HTTP_10
+        && headers.contains_key(header::HOST)
+        && headers.get(header::CONNECTION).is_some_and(|it| it == "close");
+    is_nginx
+        || headers.keys().map(HeaderName::as_str).any(|name| {
+            name.starts_with("x-forwarded-")
+                || matches!(
+                    name,
+                    "forwarded"
+                        | "via"
+                        | "x-real-ip"
+                        | "x-client-ip"
+                        | "true-client-ip"
+                        | "cf-connecting-ip"
+                        | "cdn-loop"
+                )
+        })
 }
 
 /// Whether an origin is on this machine. `null`, which files and sandboxed frames of any site have, is not.

@@ -197,6 +197,17 @@ impl Revocations {
         Err(NotSynchronized)
     }
 
+    /// The revoked tokens. A node without access rules does not follow the register, but its data may have had some.
+    ///
+    /// # Errors
+    /// If such a node cannot read the register.
+    pub async fn all(&self, deadline: Instant) -> Result<Arc<Revoked>, RevocationError> {
+        if self.access.is_open() {
+            self.read(false, deadline).await?;
+        }
+        Ok(self.access.revoked())
+    }
+
     /// Revokes a token, which may be repeated. Returns the nodes that have not confirmed it.
     ///
     /// # Errors

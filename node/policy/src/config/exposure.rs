@@ -54,9 +54,14 @@ impl Config {
         cluster.is_some_and(|cluster| cluster.secret.is_some() || cluster.ca.is_some())
     }
 
-    /// What the log, the status and `config check` say about an open node.
+    /// What the log, the status and `config check` say about `access.required = false`.
     #[must_use]
     pub fn open_warning(&self) -> Option<String> {
+        if self.access.has_rules() && self.access.required == Some(false) {
+            return Some(
+                "remove access.required = false: it would open this node if it ever lost its rules".to_owned(),
+            );
+        }
         let clients = match self.tls.client_ca {
             Some(_) => "every client with a certificate",
             None => "every client that reaches it",
@@ -102,8 +107,8 @@ fn network_listener(config: &Config) -> Option<(&'static str, String)> {
     listeners.into_iter().find_map(|(key, listen)| {
         let address: SocketAddr = listen?.parse().ok()?;
         let message = format!(
-            "other machines can reach {address}, but this node has no access rules. Set access.rules; or, to let every \
-             client read, modify and delete all streams, set {HOW_TO_OPEN}"
+            "other machines can reach {address}, but this node has no access rules. Set access.rules, or \
+             HOLDFAST_ACCESS_RULES; or, to let every client read, modify and delete all streams, set {HOW_TO_OPEN}"
         );
         (!address.ip().to_canonical().is_loopback()).then_some((key, message))
     })
@@ -197,6 +202,19 @@ mod tests {
                 assert_eq!(read(&format!("{key} = '{address}'")), Ok(AccessMode::Local));
             }
         }
+    }
+
+    #[test]
+    fn a_leftover_of_an_open_node_is_reported() {
+        let mut config = Config::default();
+        config.access.rules = Some("r".to_owned());
+        assert_eq!(config.open_warning(), None);
+        config.access.required = Some(false);
+        assert!(
+            config
+                .open_warning()
+                .is_some_and(|warning| warning.starts_with("remove"))
+        );
     }
 
     #[test]

@@ -129,10 +129,7 @@ impl Verified {
     }
 
     pub(super) fn protection(&self) -> Protection {
-        Protection {
-            is_protected: self.manifest.is_protected,
-            revoked: self.manifest.revoked_tokens.clone(),
-        }
+        Protection::stored(self.manifest.is_protected, self.manifest.revoked_tokens.clone())
     }
 
     /// The records of the intact streams.

@@ -128,10 +128,8 @@ impl<'a> Source for BackupSource<'a> {
         if undo.is_for_owner {
             return Ok(Protection::unchanged());
         }
-        Ok(Protection {
-            is_protected: undo.is_protected,
-            revoked: undo.revoked.as_ref().map(|revoked| undo.rules.names_of(revoked)),
-        })
+        let revoked = undo.revoked.as_ref().map(|revoked| undo.rules.names_of(revoked));
+        Ok(Protection::stored(undo.is_protected, revoked))
     }
 
     fn is_backup(&self) -> bool {

@@ -52,6 +52,11 @@ pub trait Transport {
         Ok(response.map(|body| stream::iter([Ok(body)]).boxed_local()))
     }
 
+    /// Whether the user has given an access token for this server.
+    fn has_access_token(&self) -> bool {
+        false
+    }
+
     /// Makes a failure name the options of this server.
     fn attribute(&self, failure: Failure) -> Failure {
         failure

@@ -96,6 +96,9 @@ fn private(caching: Option<&HeaderValue>) -> HeaderValue {
     match caching {
         None => NO_STORE,
         Some(caching) if caching.as_bytes().starts_with(b"no-store") => caching.clone(),
+        Some(caching) if caching.as_bytes().ends_with(b"no-transform") => {
+            HeaderValue::from_static("private, no-cache, no-transform")
+        }
         Some(_) => HeaderValue::from_static("private, no-cache"),
     }
 }
@@ -111,6 +114,7 @@ mod tests {
             (Some("no-store"), "no-store"),
             (Some("no-cache"), "private, no-cache"),
             (Some("public, no-cache"), "private, no-cache"),
+            (Some("no-cache, no-transform"), "private, no-cache, no-transform"),
             (Some("private, no-cache"), "private, no-cache"),
             (Some("public, max-age=60"), "private, no-cache"),
         ];

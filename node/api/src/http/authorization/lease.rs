@@ -9,10 +9,16 @@ use std::{
 };
 
 use net::{clock::Clock, rt};
-use node_dataplane::service::follow::Selection;
+use node_dataplane::service::{Service, follow::Selection};
+use node_membership::cluster::protection::RULES_MISSING;
 use node_policy::access::{Access, Grant};
+use node_policy::config::AccessMode;
 
-use super::{super::errors::ApiError, denial, permissions::check_read};
+use super::{
+    super::errors::{ApiError, ErrorCode},
+    denial,
+    permissions::check_read,
+};
 
 /// The longest time between two readings of the wall clock. Timers do not notice when it is set.
 const CLOCK_CHECK_MS: u64 = 15_000;
@@ -46,6 +52,21 @@ impl Lease {
                 expires_ms = grant.expires_ms;
             }
         }))
+    }
+
+    /// For a read on a local member, which ends once its cluster has access rules. It needs no wake-up: a lease is polled
+    /// before anything is sent.
+    pub(in crate::http) fn while_unprotected(node: &Service) -> Option<Self> {
+        if node.config.cluster.is_none() || node.config.access.mode() != AccessMode::Local {
+            return None;
+        }
+        let membership = node.membership.clone();
+        Some(Self(Box::pin(poll_fn(move |_| {
+            match membership.lacks_access_rules() {
+                true => Poll::Ready(ErrorCode::AccessRulesMissing.with_message(RULES_MISSING)),
+                false => Poll::Pending,
+            }
+        }))))
     }
 
     /// Runs `read` until the lease ends. The lease is polled after it, so that nothing is returned that was read after its end.
@@ -90,7 +111,6 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::http::errors::ErrorCode;
 
     #[test]
     fn a_read_during_which_the_lease_ends_returns_nothing() {

@@ -1,4 +1,4 @@
-//! Authorization of requests. Nothing here runs on a node without access rules.
+//! Authorization of requests. A node without access rules uses only `lease`.
 //!
 //! | file | contents |
 //! |---|---|

@@ -134,7 +134,7 @@ async fn read_order(cx: &Context, head: &Parts, body: impl Body<Data = Bytes>) -
 
 fn check_operator(cx: &Context, head: &Parts) -> Result<(), ApiError> {
     // A proxy on this machine connects from it, whoever its client is.
-    let is_remote = cx.node.config.server.second_listen.is_none() && local::is_forwarded(&head.headers);
+    let is_remote = cx.node.config.server.second_listen.is_none() && local::is_forwarded(head);
     if cx.from_operator && !is_remote && !head.headers.contains_key(header::ORIGIN) {
         return Ok(());
     }

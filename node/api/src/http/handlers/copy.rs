@@ -37,10 +37,11 @@ pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpRes
     // What an anonymous client may read is public.
     let is_protected = grant.is_some_and(|grant| grant.account != Account::Anonymous);
     // Every client that can copy data must be able to pass these on. A digest is no secret, but a name is.
-    let mut revoked = cx.node.access.rules().names_of(&cx.node.access.revoked());
-    if !is_protected {
-        revoked.clear();
-    } else if grant.is_some_and(|grant| !grant.allows(Right::Metrics, Target::Any)) {
+    let revoked = Box::pin(cx.node.revocations.all(cx.deadline())).await;
+    let revoked =
+        revoked.map_err(|error| ErrorCode::NoLeader.with_message(format!("cannot read the revocations: {error}")))?;
+    let mut revoked = cx.node.access.rules().names_of(&revoked);
+    if grant.is_some_and(|grant| !grant.allows(Right::Metrics, Target::Any)) {
         revoked.values_mut().for_each(String::clear);
     }
     let capabilities = Capabilities {

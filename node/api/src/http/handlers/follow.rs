@@ -15,7 +15,7 @@ use node_policy::budget::Holder;
 
 use super::{context::Context, plus_signs};
 use crate::http::{
-    authorization::RequestContext,
+    authorization::{Lease, RequestContext},
     body,
     errors::ApiError,
     follow::{self, Client, Encoding, Format},
@@ -79,6 +79,7 @@ async fn respond(
     let (node, options) = (&cx.node, request.options);
     let admitted = context.admit_follower(&node.access, &cx.clock, head, &request)?;
     let (mut usage, lease) = admitted.unzip();
+    let lease = lease.or_else(|| Lease::while_unprotected(&cx.node));
     let has_ids = !matches!(request.query.start, Start::Positions(_));
     if options.qualified {
         let upgraded = log_format::wait_for(&node.membership, LOG_FORMAT_HISTORY).await;

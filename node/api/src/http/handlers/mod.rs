@@ -54,7 +54,7 @@ pub(super) use context::{Context, Shared};
 pub(super) use read::wants_qualified;
 
 use super::{
-    authorization::RequestContext,
+    authorization::{Lease, RequestContext},
     request::{ApiRequest, SubscriptionRequest},
     response::{self, HttpResult},
 };
@@ -104,7 +104,7 @@ pub(super) async fn handle(
             }
             None => Box::pin(memory::repeatable(cx, head, || read::catch_up(cx, &stream, &read))).await,
             Some(options) => {
-                let lease = context.lease.take();
+                let lease = context.lease.take().or_else(|| Lease::while_unprotected(&cx.node));
                 let handler = |holder| Box::pin(live::live_read(cx, head, &stream, &read, options, lease, holder));
                 Box::pin(memory::live(cx, head, read.is_sse(), handler)).await
             }

@@ -396,12 +396,30 @@ fn a_revocation_that_cannot_be_applied_stops_a_copy_and_a_dry_run_applies_none()
             send(&limited, "GET /readyz/cluster", "").await.status() == 200
         })
         .await;
-        let failure = carry(&transfer("*"), Carrier::Copy, AccessMode::Protected, &limited)
-            .await
-            .unwrap_err();
-        assert!(failure.to_string().contains("cannot apply 1 revocation"), "{failure}");
+        for all in [dry_run, transfer("*")] {
+            let failure = carry(&all, Carrier::Copy, AccessMode::Protected, &limited)
+                .await
+                .unwrap_err();
+            assert!(failure.to_string().contains("cannot apply 1 revocation"), "{failure}");
+        }
         assert_eq!(readers_of(&limited).await, Readers::Nobody);
         for server in [destination, limited] {
+            server.node.shutdown(Duration::ZERO).await;
+        }
+    }));
+}
+
+#[test]
+fn a_source_that_was_opened_passes_its_revocations_on() {
+    net_testkit::run(Box::pin(async {
+        let source = source(AccessMode::Protected).await;
+        stop(&source.server).await;
+        let opened = serve_as(in_mode(AccessMode::Open, config(), source.environment)).await;
+        let destination = serve(environment(2)).await;
+        let (from, to) = (remote(&opened), remote(&destination));
+        Box::pin(transfer("*").copy(&from, &to)).await.unwrap();
+        assert_eq!(readers_of(&destination).await, Readers::Authorized);
+        for server in [opened, destination] {
             server.node.shutdown(Duration::ZERO).await;
         }
     }));
