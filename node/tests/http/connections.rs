@@ -329,7 +329,7 @@ fn an_http2_upload_has_a_large_window_and_passes_waiting_long_polls() {
         let send = async |method: &str, query: &str, has_body: bool| {
             let request = http::Request::builder()
                 .method(method)
-                .uri(format!("http://x/v1/stream/s{query}"))
+                .uri(format!("http://localhost/v1/stream/s{query}"))
                 .header("content-type", "text/plain");
             let mut client = client.clone().ready().await.expect("an open connection");
             let sent = client.send_request(request.body(()).expect("a request"), !has_body);
