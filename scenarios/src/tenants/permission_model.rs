@@ -25,7 +25,7 @@ const SCOPES: [&str; 8] = [
     "shared",
     "shared/a",
     "shared/a/",
-    "shared/b",
+    "shared/a*",
     "=shared/a",
     "=shared/ab",
     "=shared/a/x",
@@ -77,8 +77,12 @@ fn covers(scope: &str, need: &Need) -> bool {
         (Need::Anything, _) => true,
         (Need::Stream(path), Some(exact)) => path == exact,
         (Need::Prefix(_), Some(_)) => false,
-        (Need::Stream(path) | Need::Prefix(path), None) if scope.contains('/') => path.starts_with(scope),
-        (Need::Stream(path) | Need::Prefix(path), None) => path.split('/').next() == Some(scope),
+        (Need::Stream(path), None) if path == scope => true,
+        (Need::Stream(path) | Need::Prefix(path), None) => match scope.strip_suffix('*') {
+            Some(start) => path.starts_with(start),
+            None if scope.contains('/') => path.starts_with(&format!("{}/", scope.trim_end_matches('/'))),
+            None => path.split('/').next() == Some(scope),
+        },
     }
 }
 
@@ -278,7 +282,9 @@ mod tests {
         let stream = |path: &str| Need::Stream(path.to_owned());
         let prefix = |path: &str| Need::Prefix(path.to_owned());
         for (scope, need, expected) in [
-            ("inbox/ann", stream("inbox/anna"), true),
+            ("inbox/ann", stream("inbox/anna"), false),
+            ("inbox/ann", stream("inbox/ann/1"), true),
+            ("inbox/ann*", stream("inbox/anna"), true),
             ("inbox/ann/", stream("inbox/anna"), false),
             ("=inbox/ann", stream("inbox/ann"), true),
             ("=inbox/ann", stream("inbox/anna"), false),

@@ -54,8 +54,7 @@ pub struct Request {
 impl Request {
     /// Whether the operator has stated that the quorum is lost, now or for an interrupted recovery.
     pub(super) fn is_forced(&self, membership: &ClusterMembership) -> bool {
-        let names_loss = !self.lost_nodes.is_empty() || !self.accepted_losses.is_empty();
-        names_loss || !self.others.is_empty() || membership.pending_recovery().is_some()
+        !self.others.is_empty() || !self.accepted_losses.is_empty() || membership.pending_recovery().is_some()
     }
 }
 
