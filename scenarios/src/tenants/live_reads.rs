@@ -41,7 +41,7 @@ const READS: [&str; 4] = [
 
 /// The rule for the reader's token.
 fn reader_rule(rights: &[Right], expires_ms: Option<u64>) -> String {
-    token_rule(NAME, TOKEN, rights, &["feed/log".to_owned()], expires_ms)
+    token_rule(NAME, TOKEN, rights, &["feed/log*".to_owned()], expires_ms)
 }
 
 impl Tenants {
