@@ -249,7 +249,10 @@ fn all_credentials_are_replaced_under_load() {
             }
             admin.restart(&servers).await;
             outsider.kill();
-            outsider.settings.unset("cluster.secret");
+            // With access rules, it would not even start.
+            for setting in ["cluster.secret", "access.rules", "access.required"] {
+                outsider.settings.unset(setting);
+            }
             outsider.start().unwrap();
             until_logged(&servers[0], "a peer connected without cluster.secret").await;
             progress().await;
