@@ -128,7 +128,7 @@ async function localNode() {
   const forwarded = await call("GET", proxy.url + path);
   assert.equal(forwarded.status, 403);
   assert.match(forwarded.text, /local_only/);
-  assert.equal((await call("GET", proxy.bare + path)).status, 200, "a bare proxy_pass marks no request");
+  assert.equal((await call("GET", proxy.bare + path)).status, 403, "a bare proxy_pass is recognized");
 }
 
 async function fromCache(base) {
