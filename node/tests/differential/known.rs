@@ -318,6 +318,7 @@ stored as sent, so a parameter changes none of them.
 | the reference server has a stream at every path, as in `PUT /my-stream` | that creates a bucket, unless [`http.streams_at_root`](api.md#stream-roots) is set. The server's own routes stay reserved |
 | in the reference server, `/a` and `/v1/stream/a` are two streams | all roots serve the same streams |
 | both keep data in memory by default | data is always on disk; [`serve --temporary`](configuration.md#temporary-data) deletes it at exit |
+| both serve every client that reaches them | a node without access rules [serves only its own machine](access-rules.md#local-nodes), unless you set `HOLDFAST_ACCESS_REQUIRED=false` |
 | `durable-streams-server` reads variables that start with `DS_` | they have no effect; the next rows name their replacements |
 | `DS_STORAGE__MODE`, `DS_STORAGE__DATA_DIR` | `--temporary` for the mode `memory`; `server.data_dir`. The stored files are incompatible: [copy the streams](../operations/copy.md) |
 | `DS_SERVER__PORT`, `DS_HTTP__STREAM_BASE_PATH`, `DS_HTTP__CORS_ORIGINS` | `server.listen`, `http.stream_roots`, `http.cors_origin` |
