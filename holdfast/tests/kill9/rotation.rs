@@ -250,9 +250,8 @@ fn all_credentials_are_replaced_under_load() {
             admin.restart(&servers).await;
             outsider.kill();
             // With access rules, it would not even start.
-            for setting in ["cluster.secret", "access.rules", "access.required"] {
-                outsider.settings.unset(setting);
-            }
+            outsider.settings.unset("cluster.secret").unset("access.rules");
+            outsider.settings.set("access.required", false);
             outsider.start().unwrap();
             until_logged(&servers[0], "a peer connected without cluster.secret").await;
             progress().await;
