@@ -157,7 +157,8 @@ impl<'a> Pass<'a> {
         drop(inspections);
         self.check_direction()?;
         // A move back must also remove the originals whose copies have been deleted.
-        if !self.transfer.allow_reverse {
+        let moves_back = self.transfer.allow_reverse && self.survey.direction.is_reversed();
+        if !moves_back {
             self.spare_own_streams().await?;
         }
         steps.extend(self.survey.surplus.iter().map(|(name, _)| format!("delete {name}")));

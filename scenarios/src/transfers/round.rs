@@ -285,13 +285,15 @@ impl Round {
     /// Takes some random steps on each stream, and creates it if necessary.
     async fn change(&self, paths: &[String], may_remove: bool) {
         let client = &self.client;
+        // A command fails if a stream that it names is missing. A server without the copy route does not tell which streams
+        // are copies, so a mirror deletes none there.
+        let may_delete = self.scope != Scope::Names && (self.kind, self.to) != (Kind::Mirror, Server::Earlier);
         let change = async |path: &String| {
             for _ in 0..client.draw(2..6) {
                 match client.draw(0..12) {
                     _ if client.state(path).await.is_none() => self.create(path).await,
                     0 | 1 if may_remove => client.trim(path).await,
-                    // A command fails if a stream that it names is missing.
-                    2 | 3 if may_remove && self.scope != Scope::Names && *path != paths[0] => client.delete(path).await,
+                    2 | 3 if may_remove && may_delete && *path != paths[0] => client.delete(path).await,
                     _ => client.append(path, client.one_in(12)).await,
                 }
                 client.pause(0..40).await;
