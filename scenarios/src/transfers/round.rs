@@ -208,8 +208,12 @@ impl Round {
             self.bring_back(&command, worker).await?;
         }
         for ((source, copy), expected) in sources.iter().zip(&copies).zip(expected) {
-            self.compare(&[source, copy], expected, client.observe(copy).await)
-                .await?;
+            let found = client.observe(copy).await;
+            let is_empty = found.as_ref().is_some_and(|found| found["content"][2] == "");
+            let is_kept = self.kind == Kind::Mirror && expected.is_none() && is_empty && !self.is_faithful();
+            if !cluster.exempt_if(is_kept, Exemption::EmptyCopyKept) {
+                self.compare(&[source, copy], expected, found).await?;
+            }
         }
         if has_bucket {
             let line = format!("GET /{}?resource=bucket&consistency=linearizable", self.destination);

@@ -129,11 +129,13 @@ impl Undo {
         for deletion @ Deletion { stream, kind, .. } in &self.history.deletions {
             let previous = last.get(&stream.name).copied().map(|previous| &previous.stream);
             let is_copy = previous.is_some_and(|previous| stream.is_copy_of(previous));
-            let is_partial = stream
-                .row
-                .origin
-                .as_ref()
-                .is_some_and(|origin| origin.status == CopyStatus::Partial);
+            // An undo publishes the snapshot last, after the copy counts as complete.
+            let lacks_snapshot = stream.row.snapshot.is_none() && previous.is_some_and(|it| it.row.snapshot.is_some());
+            let is_partial = match stream.row.copy_status() {
+                Some(CopyStatus::Partial) => true,
+                Some(CopyStatus::Complete | CopyStatus::Abandoned) => lacks_snapshot,
+                Some(CopyStatus::Modified) | None => false,
+            };
             let is_blank = deletion.bytes == 0 && stream.row.snapshot.is_none() && stream.row.closed.is_none();
             // What an interrupted undo or a client has left under the name was deleted to make room.
             let is_stub = previous.is_some() && (is_blank || (is_copy && is_partial));

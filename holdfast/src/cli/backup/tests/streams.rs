@@ -188,6 +188,22 @@ fn without_a_period_a_recreated_name_does_not_hide_its_deletion() {
 }
 
 #[test]
+fn a_deleted_copy_without_the_snapshot_does_not_hide_its_original() {
+    with_site(async |site| {
+        site.script("PUT chat/1 < 1").await;
+        let before_ms = site.now_ms().await;
+        site.script("PUT /v1/snapshot/chat/1?offset=2 < 777; DELETE chat/1")
+            .await;
+        // It leaves the same as an undo that is interrupted before the snapshot.
+        site.extract("chat/1", Moment::At(before_ms)).await.unwrap();
+        site.script("DELETE chat/1").await;
+        site.extract("chat/1", Moment::DeletedSince(before_ms)).await.unwrap();
+        let page = site.call("GET /v1/copy/chat/1?snapshot=true", "").await;
+        assert!(page.body().ends_with(b"777"), "{page:?}");
+    });
+}
+
+#[test]
 fn the_return_of_erased_data_is_announced() {
     with_site(async |site| {
         site.script("PUT users/ann < 1; PUT users/bob < 2; PUT users/eve < 3")
