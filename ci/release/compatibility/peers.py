@@ -43,9 +43,11 @@ def check_peers(old: Path, new: Path, directory: Path, s3: str) -> None:
         wait_for_pause(cluster, "cluster.secret")
 
         # This node could no longer reach the others.
-        replace(cluster, "[cluster]\n", f'[cluster]\nsecret = "{secrets.token_hex()}"\n')
+        secret = directory / "cluster.secret"
+        secret.write_text(secrets.token_hex())
+        replace(cluster, "[cluster]\n", f'[cluster]\nsecret = "file:{secret}"\n')
         cluster.command("cluster", "operations", "--resume", "1")
-        wait_for_pause(cluster, "cluster.plain")
+        wait_for_pause(cluster, "cluster.plain: ")
 
         replace(cluster, "[cluster]\n", '[cluster]\nplain = "accept"\n')
         cluster.command("cluster", "operations", "--resume", "1")
