@@ -42,7 +42,7 @@ fn foreign_cause(head: &Parts, is_listed: impl Fn(&str) -> bool) -> Option<&'sta
 }
 
 /// Whether a request has a header by which proxies, tunnels and load balancers name the client that they act for.
-/// A bare `proxy_pass` of nginx adds none. Up to version 1.28 it can be told by `Connection: close`, which HTTP/1.0 implies.
+/// A bare `proxy_pass` of nginx adds none, but with HTTP/1.0 it sends `Connection: close`, which that version implies.
 pub(super) fn is_forwarded(Parts { headers, version, .. }: &Parts) -> bool {
     let is_nginx = *version == Version::HTTP_10
         && headers.contains_key(header::HOST)
