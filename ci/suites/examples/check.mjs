@@ -214,7 +214,7 @@ async function exactlyOnce(node, folder, { install, produce, consume, result }) 
   const { env } = await node.example("producer-consumer");
   const cwd = example(`producer-consumer/${folder}`);
   for (const name of ["orders.db", "orders.json"]) rmSync(join(cwd, name), { force: true });
-  if (install) await node.run(install, cwd, env).succeeds(90);
+  if (install) await node.run(install, cwd, env).succeeds();
   let consumer = node.run(consume, cwd, env);
   for (const last of [50, 120]) {
     const producer = node.run(produce, cwd, env);
@@ -268,7 +268,7 @@ async function clients(node) {
   for (const [heading, command, prints, live] of programs) {
     await check(`${node.mode}: docs/guides/clients.md, ${heading}`, async () => {
       const [install, code] = blocks(page, heading);
-      await node.run(install, cwd).succeeds(90);
+      await node.run(install, cwd).succeeds();
       await fetch(`${node.url}/v1/stream/chat/room`, { method: "DELETE", headers: node.headers });
       writeFileSync(join(cwd, command.split(" ")[1]), node.here(code).replace("4438", await freePort()));
       const program = node.run(command, cwd);

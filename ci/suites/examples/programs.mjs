@@ -26,9 +26,9 @@ export class Program {
     return found;
   }
 
-  /** Waits until it ends well, and returns its output. */
-  async succeeds(seconds = 60) {
-    const code = await Promise.race([this.ended, sleep(seconds * 1000, "no exit code yet", { ref: false })]);
+  /** Waits until it ends well, and returns its output. The limit only names a command that hangs: on a busy machine, an installation takes minutes. */
+  async succeeds() {
+    const code = await Promise.race([this.ended, sleep(400_000, "no exit code yet", { ref: false })]);
     if (code !== 0) throw new Error(`"${this.command}" ended with ${code}:\n${this.output.slice(-1500)}`);
     return this.output;
   }

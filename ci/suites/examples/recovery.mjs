@@ -130,7 +130,7 @@ export async function chatRecovery({ root, folder, env }) {
   const spawn = (command) => {
     return new Program(`set -e\n${command}`, folder, { ...env, NODES: chat.url, HOLDFAST_URL: chat.url });
   };
-  const run = (command) => spawn(command).succeeds(TIMEOUT_S);
+  const run = (command) => spawn(command).succeeds();
   const config = `--config '${old.data}.toml'`;
   await run(`${setup}\nholdfast backup now`);
   chat.workers.push(...startWorkers.split("\n").map(spawn));

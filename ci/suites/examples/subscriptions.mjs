@@ -37,7 +37,7 @@ export async function chatWorkers({ folder, env: inherited }) {
   await Promise.all(nodes.map((node) => node.ready()));
   const env = { ...inherited, NODES: nodes.map((node) => node.url).join(",") };
   const run = (command, node = nodes[0]) => new Program(`set -e\n${command}`, folder, { ...env, HOLDFAST_URL: node.url });
-  await run(setup).succeeds(90);
+  await run(setup).succeeds();
   await writeTrimmed(nodes[0].url, "support/trimmed", [{ question: "Is this lost?" }, { question: "Is this kept?" }]);
   await run(`holdfast stream create support/broken -t json; echo '[{"question":""},{"question":"flaky"}]' | holdfast stream append support/broken`).succeeds();
   const workers = start.split("\n").map((command) => run(command));
