@@ -50,7 +50,7 @@ spec:
                 matchLabels: *labels
       containers:
         - name: holdfast
-          image: registry.example.org/holdfast:0.6.0
+          image: registry.example.org/holdfast:0.7.0
           # For `restore` and `recover`, replace this by `command: [sleep, infinity]`, and remove the startup and
           # liveness probes.
           args: [serve]

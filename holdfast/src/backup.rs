@@ -44,6 +44,9 @@ pub(crate) struct RestoreArgs {
     /// The original is only read, and may be running.
     #[arg(long)]
     clone: bool,
+    /// Restore each group to the end of its own backup, instead of all to one time. Finished jobs may then lack their results.
+    #[arg(long, conflicts_with = "at")]
+    keep_all: bool,
     /// With --at, continue although objects are missing or corrupt.
     #[arg(long)]
     accept_loss: bool,
@@ -174,6 +177,7 @@ impl ScratchDirectory {
             now_ms: SystemClock.now_ms(),
             scratch: Box::new(open),
             accepts_loss,
+            keeps_all: false,
         }
     }
 }
@@ -282,7 +286,10 @@ pub(crate) fn restore(args: RestoreArgs) -> Result<(), Failure> {
         path => ScratchDirectory::new(path)?,
     };
     let running = async {
-        let request = scratch.request(config, target, args.accept_loss);
+        let request = Request {
+            keeps_all: args.keep_all,
+            ..scratch.request(config, target, args.accept_loss)
+        };
         let progress = &mut ProgressReport::asking(args.confirm);
         progress.scratch = Some(scratch.0.clone());
         let Some(disk) = disk.clone() else {

@@ -240,45 +240,42 @@ impl From<StartError> for NotStarted {
     fn from(error: StartError) -> Self {
         // A quarantine has been denied already.
         let is_damage = error.is_damage() && !matches!(error, StartError::IndexUnusable { .. });
-        let failure = Failure::refused(error);
+        let failure = match error {
+            // Like the other recoveries that a start cannot complete.
+            StartError::RecoveryInterrupted => Failure::failed(error),
+            error => Failure::refused(error),
+        };
         Self { failure, is_damage }
     }
 }
 
-/// Starts the node. `None`: its data is corrupt, and the repair continues when the binary starts again.
+/// Starts the node. `None`: its data is corrupt or was copied, and the start continues when the binary starts again.
 async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<Node>, Failure> {
     let folder = Path::new(&config.server.data_dir);
     // First of all, for it locks the folder.
     let disk: Arc<dyn Disk> = Arc::new(LocalDisk::open(folder).map_err(Failure::refused)?);
     damage::set_aside(&disk, folder).await?;
     let (encryption, rng) = (connections.encryption.clone(), RngSource::from_os());
-    // RocksDB writes when it is opened, so whatever else can fail comes first.
-    let checked = preflight(config, disk.clone(), encryption.clone(), &rng).await;
-    let checked = checked.map_err(|error| match error {
-        // Like the other recoveries that a start cannot complete.
-        StartError::RecoveryInterrupted => Failure::failed(error),
-        error => Failure::refused(error),
-    })?;
-    let bucket = match config.cold.backend {
-        ColdBackend::S3 => Some(s3::NodeBucket::open(&config.s3, &*disk).await?),
-        ColdBackend::None | ColdBackend::Local => None,
-    };
     let starting = async {
-        let bucket = bucket.as_ref().map(|bucket| bucket.store.clone());
-        let environment = environment(config, disk.clone(), bucket, connections, rng.clone())?;
-        match checked.start(environment).await {
-            Err(error) if error.restart_reason().is_some() => Ok(None),
-            started => started.map(Some).map_err(NotStarted::from),
+        // RocksDB writes when it is opened, so whatever else can fail comes first.
+        let checked = preflight(config, disk.clone(), encryption.clone(), &rng).await?;
+        let bucket = match config.cold.backend {
+            ColdBackend::S3 => Some(s3::NodeBucket::open(&config.s3, &*disk).await?),
+            ColdBackend::None | ColdBackend::Local => None,
+        };
+        let store = bucket.as_ref().map(|bucket| bucket.store.clone());
+        let environment = environment(config, disk.clone(), store, connections, rng.clone())?;
+        let node = match checked.start(environment).await {
+            Err(error) if error.restart_reason().is_some() => return Ok(None),
+            started => started?,
+        };
+        if let Some(bucket) = bucket {
+            bucket.record_use(&*disk).await;
         }
+        Ok(Some(node))
     };
     match starting.await {
-        Ok(None) => Ok(None),
-        Ok(Some(node)) => {
-            if let Some(bucket) = bucket {
-                bucket.record_use(&*disk).await;
-            }
-            Ok(Some(node))
-        }
+        Ok(started) => Ok(started),
         Err(NotStarted {
             failure,
             is_damage: true,

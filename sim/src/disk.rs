@@ -58,6 +58,8 @@ struct State {
     frozen: bool,
     /// Counts restarts of the node: handles of an earlier incarnation fail.
     incarnation: u64,
+    /// Differs between disks, and after each power loss.
+    mount: u64,
     /// How many bytes were requested by reads.
     bytes_read: u64,
     bytes_written: u64,
@@ -99,6 +101,7 @@ impl SimulatedDisk {
             flipped: 0,
             failed_syncs: 0,
             turn: None,
+            mount: rng.stream("mount").random::<u32>().into(),
             rng: rng.stream("disk"),
             events,
         };
@@ -193,6 +196,11 @@ impl SimulatedDisk {
         self.power_loss(PowerLoss::Any)
     }
 
+    /// Makes every file a copy of itself, as if the directory had been archived and unpacked.
+    pub fn unpack(&self) {
+        self.shared.lock().store.unpacked += 1;
+    }
+
     /// Whether a file exists.
     #[must_use]
     pub fn has(&self, path: &str) -> bool {
@@ -239,6 +247,7 @@ impl SimulatedDisk {
         let State { store, rng, .. } = &mut *state;
         let loss = loss::power_loss(store, how, rng);
         state.incarnation += 1;
+        state.mount += 1 << 32;
         let word = (loss.writes ^ loss.files_cut << 16 ^ loss.names << 32 ^ loss.names_lost << 48) as u64;
         state.events.record(
             word,

@@ -21,6 +21,15 @@ pub struct Space {
     pub total: u64,
 }
 
+/// What tells a file from its copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileIdentity {
+    /// Stays through renames and reboots, and in a snapshot of the volume. A copy of the file has another.
+    pub stored: String,
+    /// Differs between the boots of a machine, and between a volume and its snapshots. `None`: the system does not tell.
+    pub mount: Option<String>,
+}
+
 /// A directory tree. Paths are relative, with `/` as separator and without `..`. Folders are created with their first file.
 pub trait Disk: Send + Sync + 'static {
     /// Creates an empty file and opens it.
@@ -86,6 +95,11 @@ pub trait File: Send + Sync + 'static {
 
     /// Truncates the file to `len`, or extends it with zeros. Durable after [`File::sync`].
     fn set_len(&self, len: u64) -> Fut<'_, io::Result<()>>;
+
+    /// Its identity; `None` if its disk has none.
+    fn identity(&self) -> Fut<'_, io::Result<Option<FileIdentity>>> {
+        Box::pin(async { Ok(None) })
+    }
 }
 
 /// [`Disk::entries`] of a disk that knows only the paths of its files.

@@ -64,5 +64,12 @@ async function readIncarnation(transport: Transport, stream: string, options: Re
     }
     if (response.headers.has("stream-up-to-date")) break;
   }
-  return pages.flat();
+  const messages = pages.flat();
+  const reason = headers.get("stream-close-reason");
+  // A timer is abandoned on purpose, and has one JSON message.
+  const isTimer = reason === "abandoned" && envelope && messages.length === 1 && isBeginning(messages[0]!.offset);
+  if (reason === "failed" || (reason === "abandoned" && !isTimer)) {
+    throw new HoldfastError("response_incomplete", `${stream} has ended as ${reason}; history() reads what it has`);
+  }
+  return messages;
 }

@@ -8,7 +8,7 @@
 //! | `POST operations/{number}/pause`, `resume`, `cancel` | | [`Accepted`] |
 //! | `GET scrub`, `POST scrub` | | [`ClusterScrub`] |
 //! | `GET erasure`, `POST erasure` | | [`Erasure`] |
-//! | `POST transfer-leader`, `trigger-snapshot`, `purge-log` | | [`Acknowledged`] |
+//! | `POST transfer-leader`, `reset-time`, `trigger-snapshot`, `purge-log` | | [`Acknowledged`] |
 //! | `POST revoke-token` | [`RevokeToken`] | [`TokenRevoked`] |
 //! | `GET subscriptions` | | [`SubscriptionPage`] |
 //! | `POST rotate-webhook-key` | | [`Rotation`] |

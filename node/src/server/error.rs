@@ -3,6 +3,7 @@
 use std::{io, sync::Arc};
 
 use node_controlplane::recovery::RecoveryError;
+use node_dataplane::service::store_check::CustodyError;
 use node_membership::cluster::protection::ProtectionError;
 use node_membership::cluster::{BootstrapError, Excluded, IdentityError, quarantine::Denied};
 use node_policy::config::ConfigProblem;
@@ -48,6 +49,17 @@ pub enum StartError {
         /// Why the directory was not quarantined.
         denied: Denied,
     },
+    /// A copy of the directory may be using the S3 bucket.
+    #[error(transparent)]
+    Custody(#[from] CustodyError),
+    /// The directory was copied, and its S3 bucket is not that of the original.
+    #[error(
+        "this node refers to objects, but its S3 bucket has none of this cluster; correct `s3.bucket`, `s3.prefix` or `s3.endpoint`"
+    )]
+    NotInBucket,
+    /// The directory was copied, and the next start renews its incarnations.
+    #[error("the data directory was copied; restart the node")]
+    Relocated,
     /// The address is not available.
     #[error("cannot listen on {address}: {error}. Stop the process that uses this address, or change `server.listen`")]
     Listen {
@@ -66,13 +78,19 @@ impl StartError {
     /// Whether the data is damaged, so that only other nodes have all of it. See [`quarantine`](node_membership::cluster::quarantine).
     #[must_use]
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::IndexUnusable { .. }) || matches!(self, Self::Data(error) if error.is_damage())
+        match self {
+            Self::IndexUnusable { .. } | Self::Data(replication::StartError::JournalLost) => true,
+            Self::Data(error) => error.is_damage(),
+            Self::Identity(error) => error.is_damage(),
+            _ => false,
+        }
     }
 
     /// Why the node must be started again, if this start was a step in the repair of its data.
     #[must_use]
     pub fn restart_reason(&self) -> Option<RestartReason> {
         match self {
+            Self::Relocated => Some(RestartReason::Relocation),
             Self::Quarantined => Some(RestartReason::Quarantine),
             Self::IndexCorrupt(_) | Self::IndexRebuilt => Some(RestartReason::RebuildIndex),
             _ => None,
@@ -136,7 +154,7 @@ pub enum FatalError {
     /// Its journal or one of its groups has failed.
     #[error("{0}")]
     Replication(String),
-    /// A restored or recovered cluster has taken over its S3 bucket.
+    /// A restored or recovered cluster, or a copy of its directory, has its S3 bucket.
     #[error("{0}")]
     TakenOver(String),
 }
@@ -165,4 +183,7 @@ pub enum RestartReason {
     /// Its index is to be rebuilt, or has been.
     #[error("restarting to replace the corrupt index")]
     RebuildIndex,
+    /// Its directory was copied.
+    #[error("restarting to renew the incarnations of a copied data directory")]
+    Relocation,
 }

@@ -6,6 +6,7 @@
 //! | `node` | a running node, as the program and the simulator use it |
 //! | `preflight` | checks before anything is written; the quarantine of corrupt data |
 //! | `corrupt_index` | the rebuild of a node whose index is corrupt |
+//! | `relocation` | the start of a single node whose directory may be a copy |
 //! | `start`, `tasks` | the start; the background tasks |
 //! | `shutdown`, `lifecycle`, `notices` | the graceful shutdown; its state; how a node notifies the others |
 //! | `error` | why a node does not start, or stops by itself |
@@ -22,6 +23,7 @@ mod node;
 mod notices;
 mod peer_requests;
 mod preflight;
+mod relocation;
 mod shutdown;
 mod start;
 mod tasks;

@@ -12,24 +12,26 @@ use storage::disk::Disk;
 
 use super::error::StartError;
 
-/// Reads the identity of a data directory, and checks it against the configuration and the nodes that are running. Writes nothing.
-async fn open_membership(
-    config: &Config,
-    disk: Arc<dyn Disk>,
-    encryption: Option<Arc<dyn Encryption>>,
-    rng: &RngSource,
-) -> Result<(ClusterMembership, Peers), IdentityError> {
-    let membership = ClusterMembership::open(disk, MembershipSettings::of(config)).await?;
-    membership.declare(config);
+fn peer_options(encryption: Option<Arc<dyn Encryption>>) -> PeerOptions {
     // Not this node's `http.max_body`: it must accept the entries of a leader with a higher limit.
     let body_max = usize::try_from(BODY_MAX).unwrap_or(usize::MAX);
-    let options = PeerOptions {
+    PeerOptions {
         encryption,
         ..PeerOptions::for_bodies_up_to(body_max)
-    };
+    }
+}
+
+/// Checks the identity of a data directory against the nodes that are running. Writes nothing.
+async fn start_peers(
+    config: &Config,
+    membership: &ClusterMembership,
+    options: PeerOptions,
+    rng: &RngSource,
+) -> Result<Peers, IdentityError> {
+    membership.declare(config);
     let peers = membership.start_peers(options, rng);
     membership.check_before_opening().await?;
-    Ok((membership, peers))
+    Ok(peers)
 }
 
 /// During an unfinished recovery the index and the journal may disagree, which a start would take for damage.
@@ -60,7 +62,8 @@ pub async fn preflight(
     rng: &RngSource,
 ) -> Result<Preflight, StartError> {
     config.validate().map_err(StartError::Config)?;
-    let (membership, peers) = open_membership(config, disk, encryption, rng).await?;
+    let membership = ClusterMembership::open(disk, MembershipSettings::of(config)).await?;
+    let peers = start_peers(config, &membership, peer_options(encryption), rng).await?;
     check_recovery(&membership)?;
     membership.check_access().await?;
     Listener::check_addresses(config).await.map_err(StartError::listen)?;
@@ -72,7 +75,7 @@ pub async fn preflight(
 }
 
 /// Marks the data of a node for quarantine at its next start, after [`StartError::is_damage`]. Waits up to 20 seconds for a peer to
-/// confirm that a healthy quorum has every group without this node.
+/// confirm that a healthy quorum has every group without this node. A flipped bit in a small file is corrected instead.
 ///
 /// # Errors
 /// When the data must stay in place.
@@ -82,7 +85,13 @@ pub async fn request_quarantine(
     encryption: Option<Arc<dyn Encryption>>,
     rng: &RngSource,
 ) -> Result<(), QuarantineError> {
-    let (membership, peers) = open_membership(config, disk, encryption, rng).await?;
+    let (settings, options) = (MembershipSettings::of(config), peer_options(encryption));
+    let membership = match ClusterMembership::open(disk.clone(), settings.clone()).await {
+        Err(error) if error.is_damage() => ClusterMembership::open_damaged(disk, settings, &options).await?,
+        opened => Some(opened?),
+    };
+    let Some(membership) = membership else { return Ok(()) };
+    let peers = start_peers(config, &membership, options, rng).await?;
     let ordered = membership.order_quarantine(&peers).await;
     peers.shutdown();
     ordered

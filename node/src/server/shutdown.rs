@@ -23,6 +23,9 @@ const RECONNECT: Duration = Duration::from_millis(1500);
 /// A quarter of the drain time, up to this much, is reserved for the last backup: a slow client would use it all.
 const LAST_BACKUP: Duration = Duration::from_secs(5);
 
+/// How long an outage of the object store may delay a stop after that.
+const LAST_CLAIM: Duration = Duration::from_secs(1);
+
 pub(super) async fn shutdown(service: &Arc<Service>, listener: &Listener, lifecycle: &Lifecycle, drain: Duration) {
     if lifecycle.begun.is_begun() {
         return lifecycle.done.begun().await;
@@ -86,6 +89,7 @@ pub(super) async fn shutdown(service: &Arc<Service>, listener: &Listener, lifecy
     service.peers.shutdown();
     let timeout = drain.saturating_sub(began.elapsed()).max(reserved);
     cold_tasks::back_up_before_stop(service, timeout).await;
+    service.store_check.release(LAST_CLAIM.min(drain)).await;
     service.groups.shutdown().await;
     lifecycle.done.begin();
 }

@@ -10,7 +10,7 @@ use node_controlplane::admin::{ProcessSource, connections::ConnectionCounts, war
 use node_controlplane::operations::Operations;
 use node_dataplane::service::{Resources, Service, revocations, waiters::Waiters};
 use node_membership::cluster::{
-    ClusterMembership,
+    ClusterMembership, IdentityError,
     protection::ProtectionError,
     quarantine::{self, Denied},
 };
@@ -28,7 +28,7 @@ use super::{
     node::Node,
     peer_requests::{PeerRequests, StagedHandler},
     preflight::{Preflight, preflight},
-    tasks,
+    relocation, tasks,
 };
 
 impl Node {
@@ -84,6 +84,11 @@ async fn start_behind(
     let handler = Arc::new(StagedHandler::default());
     let (settings, dependencies) = group_setup(&checked, &world, waiters.clone());
     let cold = dependencies.cold.clone();
+    let bucket = cold.clone().filter(|_| checked.config.cold.backend == ColdBackend::S3);
+    if let Some(bucket) = &bucket {
+        let is_latest = relocation::check_latest(&checked.membership, bucket).await;
+        is_latest.inspect_err(|_| checked.peers.shutdown())?;
+    }
     let starting = GroupStart {
         checked: &checked,
         listener: &listener,
@@ -126,7 +131,9 @@ async fn start_behind(
     // The last steps that can fail, so that a failed start leaves the identity as it was.
     let persisting = async {
         check_replicated_protection(&service).await?;
+        relocation::renew_if_copied(&service, bucket.as_ref()).await?;
         service.membership.record_access().await?;
+        service.membership.record_location().await.map_err(IdentityError::Io)?;
         Ok::<(), StartError>(service.membership.persist().await?)
     };
     if let Err(error) = persisting.await {

@@ -71,6 +71,7 @@ fn spawn_for_object_store(service: &Arc<Service>, lifecycle: &Arc<Lifecycle>, st
         spawn_until_shutdown(service, "signs", cold_tasks::send_heartbeats(service, store));
         let watching = watch_owner(service.clone(), lifecycle.clone(), store.clone());
         spawn_until_shutdown(service, "owner", watching);
+        spawn_until_shutdown(service, "copy", end_if_copy(service.clone(), lifecycle.clone()));
     }
 }
 
@@ -149,4 +150,14 @@ async fn watch_owner(service: Arc<Service>, lifecycle: Arc<Lifecycle>, store: Ar
     let because = objects::wait_for_new_owner(store, every, may_be_ours).await;
     tracing::error!(because, "the cluster was restored elsewhere");
     lifecycle.end(FatalError::TakenOver(because));
+}
+
+/// Stops a single node whose directory turns out to be a copy. A member keeps running, because a peer may yet vouch for it.
+async fn end_if_copy(service: Arc<Service>, lifecycle: Arc<Lifecycle>) {
+    loop {
+        let reason = service.store_check.found_copy().await;
+        if service.membership.is_alone() {
+            return lifecycle.end(FatalError::TakenOver(reason));
+        }
+    }
 }

@@ -59,6 +59,14 @@ fn timer_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item 
     future.map(|(_, id, timer)| Job::Frozen(id.clone(), timer))
 }
 
+/// Those that were set before the group's time was set back, and so end later than any other can.
+fn rewound_timer_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item = Job> {
+    let far = catalog.timers().rev();
+    let far = far.take_while(move |(due_ms, ..)| *due_ms > now_ms + Timer::Wake.longest_ms());
+    let rewound = far.filter(move |(due_ms, _, timer)| *due_ms > now_ms + timer.longest_ms());
+    rewound.map(|(_, id, timer)| Job::Frozen(id.clone(), timer))
+}
+
 /// Whether a leader has nothing to do, now or later. An outdated subscription waits for the negotiation of its log format.
 fn is_idle(catalog: &SubscriptionCatalog) -> bool {
     due_jobs(catalog, u64::MAX, u8::MAX).next().is_none()
@@ -108,6 +116,7 @@ impl Subscriptions {
             let log_format = self.membership.log_format();
             let (due, next_ms) = view.subscription_catalog(|catalog| {
                 let timers = is_frozen.then(|| timer_jobs(catalog, now_ms)).into_iter().flatten();
+                let timers = timers.chain((!is_frozen).then(|| rewound_timer_jobs(catalog, now_ms)).into_iter().flatten());
                 let due = due_jobs(catalog, now_ms, log_format).chain(timers);
                 let due = due.filter(|job| !jobs.is_running(job));
                 (

@@ -59,6 +59,8 @@ pub(crate) struct Comparison<'a, 'r> {
     pub(crate) mode: Mode,
     /// Whether it is an import from a backup.
     pub(crate) is_undo: bool,
+    /// Whether a mirror may also replace what has not come from its source.
+    pub(crate) moves_back: bool,
     pub(crate) verify: bool,
     pub(crate) has_history: bool,
 }
@@ -68,7 +70,10 @@ impl Comparison<'_, '_> {
     /// A conflict, if the mode does not permit what would be necessary.
     pub(crate) async fn decide(mut self) -> Result<Action, Failure> {
         if let Some(reason) = self.obsolescence() {
-            if self.mode == Mode::Mirror || !self.has_unique_data().await? {
+            if self.mode == Mode::Mirror {
+                return self.replace(reason);
+            }
+            if !self.has_unique_data().await? {
                 return Ok(Action::Replace(reason.to_owned()));
             }
             let remedy = match self.mode {
@@ -104,12 +109,30 @@ impl Comparison<'_, '_> {
             (Relation::Ahead, _) => Err(conflict(
                 "the destination has later writes than the source: to discard them, delete it",
             )),
-            (Relation::Differs(reason), Mode::Mirror) => Ok(Action::Replace(reason)),
-            (Relation::Differs(reason), Mode::Copy) => Err(conflict(format!(
+            (Relation::Differs(reason), Mode::Mirror) => self.replace(&reason),
+            (Relation::Differs(reason), Mode::Copy) if self.is_replaceable() => Err(conflict(format!(
                 "the destination {reason}: choose another name, or replace it with --mirror"
+            ))),
+            (Relation::Differs(reason), Mode::Copy) => Err(conflict(format!(
+                "the destination {reason}: choose another name, or delete it"
             ))),
             (Relation::Differs(reason), Mode::Import) => Err(conflict(format!(
                 "the destination {reason}: choose another name with --as, or delete it"
+            ))),
+        }
+    }
+
+    /// Whether all that a replacement would delete has come from the source's cluster.
+    fn is_replaceable(&self) -> bool {
+        let is_empty = self.is_blank() && self.existing.info.snapshot_offset.is_none();
+        self.moves_back || is_empty || lineage::is_unmodified_copy_from(self.existing.origin, self.info.cluster)
+    }
+
+    fn replace(&self, reason: &str) -> Result<Action, Failure> {
+        match self.is_replaceable() {
+            true => Ok(Action::Replace(reason.to_owned())),
+            false => Err(conflict(format!(
+                "the destination {reason}, and has data that is not from the source: choose another name, or delete it"
             ))),
         }
     }

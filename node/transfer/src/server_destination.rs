@@ -135,6 +135,7 @@ impl<'a> ServerDestination<'a> {
             existing: &mut opened.stream,
             mode: self.mode,
             is_undo: self.is_undo,
+            moves_back: self.transfer.allow_reverse,
             verify: self.transfer.verify,
             has_history,
         };

@@ -117,6 +117,7 @@ const ROUTES: &[(&str, Subject, Option<Right>, Variant)] = {
         ("POST /cluster/purge-log", Node, Some(Operate), Disruptive),
         ("POST /cluster/backup", Node, Some(Operate), Disruptive),
         ("POST /cluster/rotate-webhook-key", Node, Some(Operate), Disruptive),
+        ("POST /cluster/reset-time", Node, Some(Operate), Disruptive),
         ("POST /cluster/revoke-token", Node, Some(Operate), Plain),
         ("OPTIONS {}", Stream, None, Plain),
         ("GET /", Node, None, Plain),

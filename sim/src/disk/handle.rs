@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use net::rt;
 use rand::RngExt;
-use storage::disk::{Disk, File, Fut};
+use storage::disk::{Disk, File, FileIdentity, Fut};
 
 use super::{
     Shared, State,
@@ -239,6 +239,18 @@ impl File for FileHandle {
             let upto = self.mounted.begin(OperationKind::Sync, next).await?;
             self.mounted.now(|state| state.sync(self.inode, &self.path, upto))
         })
+    }
+
+    fn identity(&self) -> Fut<'_, io::Result<Option<FileIdentity>>> {
+        let identity = self.mounted.now(|state| {
+            let (stored, mount) = (
+                format!("{} {}", self.inode, state.store.unpacked),
+                format!("{:x}", state.mount),
+            );
+            let mount = Some(mount);
+            Ok(Some(FileIdentity { stored, mount }))
+        });
+        Box::pin(std::future::ready(identity))
     }
 
     fn len(&self) -> Fut<'_, io::Result<u64>> {

@@ -92,6 +92,8 @@ pub(super) struct Store {
     pub(super) next: u64,
     /// The most pages of all files together; `None`: any number.
     pub(super) pages_max: Option<u64>,
+    /// How often the files were copied one by one, which gives them another identity.
+    pub(super) unpacked: u64,
 }
 
 impl Store {
@@ -112,6 +114,7 @@ impl Store {
             durable_names: self.durable_names.clone(),
             inodes: self.durable_names.values().filter_map(left).collect(),
             next: self.next,
+            unpacked: self.unpacked,
             ..Store::default()
         }
     }

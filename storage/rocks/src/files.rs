@@ -29,7 +29,19 @@ pub fn has_index(folder: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
+/// Repeats after a media error, for about a second: an index that cannot be opened is given up as a whole.
+#[expect(clippy::disallowed_methods, reason = "RocksDB blocks its caller anyway")]
 pub(crate) fn open_read_only(folder: &Path, options: &Options) -> io::Result<DB> {
+    let mut pauses = (0..10).map(|attempt| std::time::Duration::from_millis(1 << attempt));
+    loop {
+        match (try_read_only(folder, options), pauses.next()) {
+            (Err(error), Some(pause)) if storage::error::is_media_error(&error) => std::thread::sleep(pause),
+            (opened, _) => return opened,
+        }
+    }
+}
+
+fn try_read_only(folder: &Path, options: &Options) -> io::Result<DB> {
     let opening = format!("open the index in {}", folder.display());
     DB::open_for_read_only(&options.native(), folder, false).map_err(io_error(&opening))
 }

@@ -31,7 +31,7 @@ use rocksdb::{
     WriteOptions, properties,
 };
 use storage::{
-    error::{READ_ATTEMPTS, is_disk_full, is_media_error, media_error},
+    error::{is_disk_full, is_media_error, media_error},
     index::{Batch, Index, Page, View},
 };
 
@@ -218,17 +218,13 @@ impl RocksIndex {
         options: &Options,
         open: fn(&Path, &Options) -> io::Result<RocksIndex>,
     ) -> io::Result<RocksIndex> {
-        let mut attempts = 1;
-        loop {
-            match open(folder, options) {
-                Err(error) if is_media_error(&error) && attempts < READ_ATTEMPTS => attempts += 1,
-                Err(error) if is_media_error(&error) || error.kind() == io::ErrorKind::InvalidData => {
-                    let mut index = Self::of(None, folder, options);
-                    index.corruption = Some(error.to_string());
-                    return Ok(index);
-                }
-                opened => return opened,
+        match open(folder, options) {
+            Err(error) if is_media_error(&error) || error.kind() == io::ErrorKind::InvalidData => {
+                let mut index = Self::of(None, folder, options);
+                index.corruption = Some(error.to_string());
+                Ok(index)
             }
+            opened => opened,
         }
     }
 

@@ -358,6 +358,15 @@ impl Journal {
         if let Some(block) = bad_blocks.may_hide_tail(&verified) {
             visit(Scanned::Corrupt(verify::gap_at(block.segment, block.offset)));
         }
+        if let Some(segment) = verified.shortened {
+            // Its header contradicts its length.
+            visit(Scanned::Corrupt(Corruption::new(
+                segment,
+                0,
+                1,
+                CorruptionKind::SegmentHeader,
+            )));
+        }
         let at = verified
             .last
             .map_or(Position::new(0, 0), |last| Position::new(last.id, last.end));

@@ -72,6 +72,8 @@ pub(super) struct Verified {
     pub(super) corrections: Vec<Correction>,
     /// Whether synced records after those of `last` may be lost. Only [`OnCorruption::Skip`] accepts that.
     lacks_tail: bool,
+    /// The last segment, if it has all its records, but not its length. Only [`OnCorruption::Skip`] accepts that, too.
+    pub(super) shortened: Option<u64>,
 }
 
 /// What a scan does when it finds corrupt bytes.
@@ -340,11 +342,13 @@ impl Verifier<'_> {
         }
         // A complete segment has lost nothing. Neither has an open one, but its lost length proves a faulty copy or
         // disk.
-        let is_harmless = last.invalid.is_none() || last.is_open() && self.on_corruption == OnCorruption::Skip;
         if let Some(damage) = header.and_then(|header| truncation(id, header.preallocated.into(), last.len))
-            && !is_harmless
+            && last.invalid.is_some()
         {
-            self.lose_tail(verified, damage)?;
+            match last.is_open() && self.on_corruption == OnCorruption::Skip {
+                true => verified.shortened = Some(id),
+                false => self.lose_tail(verified, damage)?,
+            }
         }
         if let Err(damage) = check_unsynced(id, last.end, last.invalid.unwrap_or_default(), &last.trailing) {
             self.lose_tail(verified, damage)?;

@@ -6,18 +6,20 @@
 use std::{
     fs,
     io::{self, IoSlice},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::UNIX_EPOCH,
 };
 
 use bytes::Bytes;
 use rustix::fs::{FallocateFlags, FlockOperation};
 
 use crate::{
-    disk::{Disk, File, Fut, Space},
+    disk::{Disk, File, FileIdentity, Fut, Space},
     local::{
         folders::{UNSUPPORTED, create_durably, entries},
         read::{read_cached, read_up_to},
@@ -26,6 +28,8 @@ use crate::{
 
 /// The file that is locked while a process uses the directory.
 const LOCK: &str = "LOCK";
+/// A random id of the running kernel, on Linux.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// The most pieces of one `pwritev` on every system.
 const PIECES_MAX: usize = 1024;
 /// How many bytes are filled with zeros at once, and the length of one piece of them.
@@ -313,6 +317,19 @@ impl File for LocalFile {
 
     fn set_len(&self, len: u64) -> Fut<'_, io::Result<()>> {
         Box::pin(async move { self.resize(len) })
+    }
+
+    fn identity(&self) -> Fut<'_, io::Result<Option<FileIdentity>>> {
+        Box::pin(async move {
+            let file = self.file.metadata()?;
+            // Linux reuses the numbers of inodes, and some file systems have no time of creation.
+            let created = file.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+            let boot = fs::read_to_string(BOOT_ID).ok();
+            Ok(Some(FileIdentity {
+                stored: format!("{} {}", file.ino(), created.unwrap_or_default().as_nanos()),
+                mount: boot.map(|boot| format!("{} {}", boot.trim(), file.dev())),
+            }))
+        })
     }
 }
 

@@ -181,7 +181,7 @@ class AsyncHoldfast(Client):
     async def read(
         self, stream: str, *, last: int | None = None, since: datetime | None = None, snapshot: bool = False
     ) -> list[Message]:
-        """Returns the messages so far. It raises `NotFound` if the stream is missing, or if some were trimmed."""
+        """Returns the messages so far. It raises if the stream is missing, trimmed, failed or abandoned."""
         reader = Reader(self._transport, [stream], None, None, last, since, snapshot, live=False)
         return await read_all(reader, stream)
 

@@ -7,7 +7,7 @@ from functools import partial
 
 from typing_extensions import Self
 
-from ._errors import NotFound
+from ._errors import Conflict, NotFound
 from ._inbox import Inbox
 from ._positions import Position, Update
 from ._reader import Reader
@@ -163,8 +163,9 @@ class Follow(_ManyStreams, _BlockingLoop):
 
 
 async def read_all(reader: Reader, stream: str) -> list[Message]:
-    """The messages up to the tail. It raises rather than return a list with a gap."""
+    """The messages up to the tail. It raises rather than return a list with a gap, or without its end."""
     messages: list[Message] = []
+    reason = None
     async with AsyncHistory(reader, stream) as history:
         async for update in history:
             if update.type == "trimmed":
@@ -174,6 +175,11 @@ async def read_all(reader: Reader, stream: str) -> list[Message]:
             if update.type == "snapshot":
                 messages.clear()
             messages += update.messages
+            reason = update.close_reason
+    # A timer is abandoned on purpose, and has one JSON message.
+    is_timer = len(messages) == 1 and messages[0].time and messages[0].offset.lstrip("0").startswith("~")
+    if reason == "failed" or (reason == "abandoned" and not is_timer):
+        raise Conflict("response_incomplete", f"{stream!r} has ended as {reason}; history() reads what it has")
     # The server fixes the start first, so appends may follow before it reaches the tail. Only JSON messages have a
     # time; a run of other data may be a part of an append.
     if reader.last is not None and messages and messages[-1].time:

@@ -184,6 +184,11 @@ enum ClusterCommand {
         #[arg(long)]
         wait: bool,
     },
+    /// Set the time of each group back that a wrong clock has advanced, so that its streams expire again. Correct the clocks first.
+    ResetTime {
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
     /// List operations, or wait for, pause, resume or cancel one.
     Operations {
         #[command(flatten)]
@@ -250,6 +255,7 @@ async fn execute(
         }
         ClusterCommand::Scrub { skip_s3, .. } => return scrub::run(server, skip_s3, io).await,
         ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,
+        ClusterCommand::ResetTime { confirm } => return reset_time(server, confirm, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
         ClusterCommand::Replace { node, submission } => {
             return order::submit(server, &AdminRequest::Replace { node }, submission, io).await;
@@ -303,6 +309,23 @@ fn size(bytes: u64) -> String {
     let mut units = [("TiB", 1_u64 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20)].into_iter();
     let (name, unit) = units.find(|(_, unit)| bytes >= *unit).unwrap_or(("KiB", 1 << 10));
     format!("{:.1} {name}", bytes as f64 / unit as f64)
+}
+
+async fn reset_time(server: &Server, confirm: ConfirmArgs, io: &mut IoStreams) -> Result<(), Failure> {
+    let plan = node_transfer::Plan {
+        summary: format!("set the time of the groups at {} back to that of its clocks", server.url),
+        steps: vec!["if the clocks are behind, streams expire early once they are corrected".into()],
+    };
+    if !confirm.approve_as(server.json, &plan, io)? {
+        return Ok(());
+    }
+    let target = url(server, "reset-time")?;
+    let response = retry::call(server, || Request::post(&target), io).await;
+    let body = response.map_err(|failure| failure.of_new_route("reset-time"))?.into_body();
+    match server.json {
+        true => print_json(&body, io),
+        false => io.print(parse::<node::admin_api::Acknowledged>(&body)?.status),
+    }
 }
 
 async fn rotate_webhook_key(server: &Server, wait: bool, io: &mut IoStreams) -> Result<(), Failure> {

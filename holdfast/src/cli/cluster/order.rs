@@ -1,6 +1,6 @@
 //! Orders: shows their warnings, asks for confirmation on a terminal, and submits them.
 
-use std::io::{BufRead, BufReader, Write as _};
+use std::io::Write as _;
 
 use bytes::Bytes;
 use clap::Args;
@@ -8,7 +8,7 @@ use http::{Request, Response};
 use node::admin_api::{Accepted, AdminRequest, Checked, ClusterReport};
 
 use super::{get, parse, print_json, repeat, show, url, wait::wait};
-use crate::cli::{IoStreams, client::Server, failure::Failure};
+use crate::cli::{IoStreams, client::Server, confirm::ask, failure::Failure};
 
 /// Options of the orders that can reduce fault tolerance.
 #[derive(Args, Debug)]
@@ -50,8 +50,8 @@ pub(super) async fn check_and_submit(
         Err(failure) => return Err(failure.of_new_route("--dry-run")),
     };
     let asks = is_interactive && warnings > 0 && !confirmation.yes && !server.json;
-    if asks && !confirm(io).map_err(Failure::local)? {
-        return Err(Failure::refused("not_confirmed", "not confirmed; nothing was changed"));
+    if asks {
+        ask("Continue?", io)?;
     }
     submit(server, order, submission, io).await
 }
@@ -118,12 +118,4 @@ async fn post(server: &Server, path: &str, order: &AdminRequest) -> Result<Respo
         Err(failure) => Err(repeat::with_open_operation(server, failure).await),
         accepted => accepted,
     }
-}
-
-fn confirm(io: &mut IoStreams) -> std::io::Result<bool> {
-    write!(io.stderr, "Continue? [y/N] ")?;
-    io.stderr.flush()?;
-    let mut line = String::new();
-    BufReader::new(&mut io.stdin).read_line(&mut line)?;
-    Ok(["y", "yes"].contains(&line.trim().to_lowercase().as_str()))
 }

@@ -61,7 +61,7 @@ pub(super) fn content(name: &str, length: usize) -> String {
     lines.collect()
 }
 
-/// Sends a request once. `path` is relative to the bucket `shelf`: only streams in buckets can be trimmed.
+/// Sends a request once. A relative `path` is in the bucket `shelf`: only streams in buckets can be trimmed.
 pub(super) async fn send(
     node: &Node,
     method: &str,
@@ -69,7 +69,8 @@ pub(super) async fn send(
     headers: &[(&str, &str)],
     body: &str,
 ) -> Result<Response<Bytes>, String> {
-    let uri = format!("http://{}/shelf/{path}", node.authority());
+    let bucket = if path.starts_with('/') { "" } else { "/shelf/" };
+    let uri = format!("http://{}{bucket}{path}", node.authority());
     let mut request = Request::builder().method(method).uri(uri.trim_end_matches('/'));
     let has_no_type = headers.iter().all(|(name, _)| *name != "content-type");
     let default = has_no_type.then_some(&("content-type", "text/plain"));

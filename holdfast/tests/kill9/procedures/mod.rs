@@ -6,6 +6,7 @@
 //! `directory` copies and inspects data directories, `golden` loads those of earlier versions, and `gateway` injects S3 errors.
 
 mod cluster;
+mod commands;
 mod corruption;
 mod dataset;
 mod directory;

@@ -15,6 +15,7 @@
 //! | `ownership` | which generation the files belong to |
 //! | `retention` | the restorable period, and the objects that it needs |
 //! | `period` | the length of that period, by the settings of all members |
+//! | `watermark` | up to which time each group is backed up, even if it is idle |
 //! | `heartbeat` | shows in the object store that the cluster runs, so that it isn't restored meanwhile |
 //! | `restore` | reads a backup into a new cluster, or verifies it |
 
@@ -35,6 +36,7 @@ mod retention;
 mod scrub;
 mod section;
 mod status;
+mod watermark;
 mod worker;
 
 pub use chain::{BackupFiles, Chain, Piece};

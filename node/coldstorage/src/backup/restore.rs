@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `bootstrap` | fills the groups of a new cluster, and gives them members |
 //! | `clone` | makes an independent cluster from a backup |
+//! | `common_time` | brings all groups of the latest backup to one time |
 //! | `deletions` | lists what was deleted in the restorable period |
 //! | `error` | why a backup cannot be read or restored |
 //! | `extract` | reads the streams of a backup |
@@ -23,7 +24,6 @@
 //! | `rehearsal` | tries a restore in a scratch directory, before anything is fenced |
 //! | `replay` | fills groups from a backup, and makes them consistent with each other |
 //! | `request` | what the operator asks for |
-//! | `silence` | shows that a cluster no longer runs |
 //! | `states` | supplies the state of a group to a node that rebuilds its index |
 //! | `timeline` | the restorable period, and the entry that corresponds to a time |
 //! | `verify` | checks that a backup is complete and undamaged |
@@ -31,6 +31,7 @@
 
 mod bootstrap;
 mod clone;
+mod common_time;
 mod copy;
 mod deletions;
 mod error;
@@ -48,7 +49,6 @@ mod registers;
 mod rehearsal;
 mod replay;
 mod request;
-mod silence;
 mod states;
 mod timeline;
 mod verify;
@@ -60,7 +60,7 @@ use node_membership::cluster::{Carried, ClusterMembership, IdentityError, Member
 use node_membership::identity::{RestorePlan, RestoredCluster, UniqueId};
 use node_policy::config::Config;
 use node_policy::config::GROUPS_DEFAULT;
-use node_raftstore::objects::{Owner, Store};
+use node_raftstore::objects::{Owner, Silence, Store};
 use storage::cold::ColdStore;
 use storage::disk::Disk;
 
@@ -79,7 +79,6 @@ pub(crate) use reader::Heads;
 pub use reader::{BackupReader, GroupFound};
 pub use replay::{FilledGroups, last_object_term, replay_as_leader, replay_backup};
 pub use request::Request;
-pub use silence::Silence;
 pub use states::backup_states;
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};
 
@@ -98,7 +97,7 @@ pub async fn dry_run(
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
     let settings = bootstrap_settings(config)?;
-    let (mut found, backup) = found::open(config, cold, request.target, request.now_ms, progress).await?;
+    let (mut found, backup) = request.open(config, cold, request.target, progress).await?;
     check_settings(&settings, found.cluster, found.groups.len() as u32)?;
     if !is_clone {
         check_retention(config, &backup, &mut found).await?;
@@ -120,7 +119,7 @@ pub async fn prepare(
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
     let (settings, now_ms) = (bootstrap_settings(config)?, request.now_ms);
-    let (mut found, mut backup) = found::open(config, cold.clone(), request.target, now_ms, progress).await?;
+    let (mut found, mut backup) = request.open(config, cold.clone(), request.target, progress).await?;
     let (store, cluster, generation) = (backup.store.clone(), found.cluster, found.generation);
     let membership = open_directory(disk, settings, cluster, found.groups.len() as u32).await?;
     membership.may_restore()?;
@@ -132,9 +131,9 @@ pub async fn prepare(
         if !progress.confirm(&found) {
             return Err(RestoreError::Cancelled);
         }
-        silence.wait(progress).await?;
+        await_silence(&silence, progress).await?;
         // A node that was still stopping may have added a file, even one with a revocation.
-        let (current, listed) = found::open(config, cold.clone(), request.target, now_ms, &mut ()).await?;
+        let (current, listed) = request.open(config, cold.clone(), request.target, &mut ()).await?;
         if current.generation != generation {
             return Err(RestoreError::Contended { cluster });
         }
@@ -154,6 +153,19 @@ pub async fn prepare(
             RestoreError::Contended { .. } => error,
             error => RestoreError::Interrupted(Box::new(error)),
         })
+}
+
+/// Waits until a cluster counts as lost.
+///
+/// # Errors
+/// If it has sent a heartbeat since the wait began.
+pub async fn await_silence(silence: &Silence<'_>, progress: &mut dyn Progress) -> Result<(), RestoreError> {
+    let step = |waited, of| progress.step("checking for heartbeats of a running cluster", waited, of);
+    let cluster = silence.cluster;
+    match silence.next_heartbeat(step).await? {
+        Some(heartbeat) => Err(RestoreError::StillRunning { cluster, heartbeat }),
+        None => Ok(()),
+    }
 }
 
 /// The restored cluster continues the restorable period, unless its configuration shortens it.
@@ -250,9 +262,15 @@ async fn take_over(
     if !store.claim_generation(cluster.0, generation, &ours).await? {
         return Err(RestoreError::Contended { cluster });
     }
-    if found.at_ms.is_none() {
+    if found.ends.is_empty() {
         // Again, because the lost cluster may have written until its nodes ended.
-        found.groups = found::found(store, cluster, &ours, None, now_ms, &mut ()).await?.groups;
+        let latest = found::found(store, cluster, &ours, None, now_ms, &mut ()).await?.groups;
+        let changed = found
+            .groups
+            .iter_mut()
+            .zip(latest)
+            .filter(|(end, latest)| end.index != latest.index);
+        changed.for_each(|(end, latest)| *end = latest);
     }
     let plan = RestorePlan {
         ends: found.ends.clone(),

@@ -34,6 +34,7 @@ use super::follower::{keep_logs, retain_unconfirmed};
 use super::format::{FileBuilder, Head, SectionContent, StateName, file_key};
 use super::nonce::nonce;
 use super::on_demand::check_objects;
+use super::watermark::Watermark;
 use progress::GroupProgress;
 pub(crate) use shutdown::back_up_before_stop;
 use throttle::Throttle;
@@ -93,6 +94,10 @@ struct BackupWorker {
     unverified_since: Option<Instant>,
     /// The groups that this node leads.
     groups: BTreeMap<GroupId, GroupProgress>,
+    /// The key of this node's last watermark, if it is known.
+    watermark: Option<String>,
+    /// How far all groups were known to be backed up then.
+    watermark_positions: Vec<Option<u64>>,
 }
 
 impl BackupWorker {
@@ -107,6 +112,8 @@ impl BackupWorker {
             wants_audit: false,
             unverified_since: None,
             groups: BTreeMap::new(),
+            watermark: None,
+            watermark_positions: Vec::new(),
         }
     }
 
@@ -142,6 +149,7 @@ impl BackupWorker {
     /// Checks the chains and adds to them, as far as either is due, and publishes the result.
     async fn step(&mut self, cluster: u128, is_round_due: bool) {
         let (began, groups) = (Instant::now(), self.service.groups.clone());
+        let mut watermark = Watermark::now(&self.service);
         let applied: Vec<_> = groups.ids().map(|group| groups.applied(group)).collect();
         let terms = self.update_led();
         // A purge waits for the log up to its cuts.
@@ -157,14 +165,25 @@ impl BackupWorker {
         if writes && self.store.is_verified() {
             result = result.and(self.round(cluster).await);
         }
+        let backlog_of = |progress: Option<&GroupProgress>, group: GroupId| {
+            let next = progress.and_then(GroupProgress::position).unwrap_or(0);
+            applied[group.index()].map(|applied| (applied.index + 1).saturating_sub(next))
+        };
+        let complete = self
+            .groups
+            .iter()
+            .filter(|(group, it)| backlog_of(Some(it), **group) == Some(0));
+        watermark.groups = complete.map(|(group, _)| *group).collect();
+        if result.is_ok() && self.is_watermark_due(&watermark, writes, is_checked) {
+            result = self.put_watermark(cluster, &watermark).await;
+        }
         self.has_failed = result.is_err();
         if let Err(because) = &result {
             tracing::warn!(because = because.to_string(), "backup failed; will retry");
         }
         // Also for groups that wrote nothing: garbage collection depends on it, and a new leader has no report yet.
         for &group in terms.keys() {
-            let next = self.groups.get(&group).and_then(GroupProgress::position).unwrap_or(0);
-            let backlog = applied[group.index()].map(|applied| (applied.index + 1).saturating_sub(next));
+            let backlog = backlog_of(self.groups.get(&group), group);
             self.duty(group).pending(backlog.unwrap_or(0));
             match &result {
                 Err(error) => self.duty(group).blocked(error),
@@ -178,7 +197,7 @@ impl BackupWorker {
             }
             self.publish_position(group);
             self.publish_finding(group, result.as_ref().err());
-            if is_checked && result.is_ok() {
+            if is_checked && result.is_ok() && watermark.groups.contains(&group) {
                 self.store.with_backup_state(group, |state| {
                     (state.chain_checked_at, state.wants_chain_check) = (Some(began), false);
                 });
@@ -191,6 +210,30 @@ impl BackupWorker {
         if std::mem::take(&mut self.wants_audit) {
             self.exchange.audit_wanted.notify_one();
         }
+    }
+
+    /// How far each group is known to be backed up, by whichever leader.
+    fn positions(&self) -> Vec<Option<u64>> {
+        let position = |group| self.store.with_backup_state(group, |state| state.position);
+        self.service.groups.ids().map(position).collect()
+    }
+
+    /// An idle cluster needs no new watermark. But while any group advances, that of an idle one would hold its restore back.
+    fn is_watermark_due(&self, watermark: &Watermark, has_written: bool, is_checked: bool) -> bool {
+        let groups = &self.service.groups;
+        let has_news = self.positions() != self.watermark_positions;
+        // A node does not learn the positions of groups of which it has no replica.
+        let is_round_marked = has_written && (has_news || is_checked || groups.ids().any(|it| !groups.is_local(it)));
+        let is_idle = watermark.groups.len() == self.groups.len();
+        !watermark.groups.is_empty() && self.store.is_verified() && (is_round_marked || has_news && is_idle)
+    }
+
+    async fn put_watermark(&mut self, cluster: u128, watermark: &Watermark) -> Result<(), BackupError> {
+        let (generation, positions) = (self.exchange.shared().generation.unwrap_or(0), self.positions());
+        let putting = watermark.put(&self.service, &self.store, (cluster, generation), &mut self.watermark);
+        putting.await?;
+        self.watermark_positions = positions;
+        Ok(())
     }
 
     fn duty(&self, group: GroupId) -> DutyRecorder {
@@ -298,7 +341,7 @@ impl BackupWorker {
         let Some(group_progress) = self.groups.get_mut(&group) else {
             return Ok(true);
         };
-        group_progress.count_round();
+        group_progress.count_round(at_ms);
         let (Some(applied), Some(mut next)) = (self.service.groups.applied(group), group_progress.next) else {
             return Ok(false);
         };

@@ -21,6 +21,7 @@ use storage::memory::{MemoryDisk, MemoryIndex};
 use storage::{cold::ColdStore, disk::Disk, index::Index};
 
 use super::error::RecoveryError;
+use super::second_try::FailedReads;
 
 /// Rows that are verified at once.
 const PAGE: usize = 1024;
@@ -58,6 +59,24 @@ pub trait OtherFiles: Send + Sync {
 
 impl OtherFiles for () {}
 
+/// The other files, for a diagnosis that records its failed reads.
+pub(super) struct WatchedFiles<'a>(pub(super) &'a dyn OtherFiles, pub(super) FailedReads);
+
+impl OtherFiles for WatchedFiles<'_> {
+    fn index_remains(&self) -> io::Result<Option<IndexRemains>> {
+        let watched = |remains: IndexRemains| IndexRemains {
+            original: self.1.of_index(remains.original),
+            intact_files: self.1.of_index(remains.intact_files),
+            ..remains
+        };
+        Ok(self.0.index_remains()?.map(watched))
+    }
+
+    fn scratch(&self, clock: Arc<dyn Clock>) -> io::Result<Scratch> {
+        self.0.scratch(clock)
+    }
+}
+
 /// The backup, once a diagnosis has replayed it as a copy of corrupt stream data.
 pub(super) struct ReplayedBackup {
     pub(super) clock: Arc<dyn Clock>,
@@ -66,6 +85,12 @@ pub(super) struct ReplayedBackup {
 }
 
 impl ReplayedBackup {
+    pub(super) async fn shut_down(&mut self) {
+        if let Some(groups) = self.groups.take() {
+            groups.shutdown().await;
+        }
+    }
+
     /// These copies, and the backup.
     pub(super) fn after(&self, copies: Copies) -> Copies {
         self.groups.iter().fold(copies, Copies::with)
@@ -104,6 +129,29 @@ impl Examined<'_> {
     /// # Errors
     /// If the directory is not that of the node, or the disk fails for another reason than damage.
     pub async fn salvage(&self, progress: &mut dyn Progress) -> Result<(Salvaged, Vec<String>), RecoveryError> {
+        let (reads, mut diagnoses) = (FailedReads::default(), 0);
+        let other_files = WatchedFiles(self.other_files, reads.clone());
+        let examined = self.watched(&other_files);
+        loop {
+            let salvaged = Box::pin(examined.salvage_once(progress)).await;
+            if let Some(salvaged) = reads.settle(&mut diagnoses, salvaged).await? {
+                return salvaged;
+            }
+        }
+    }
+
+    /// The same directory, whose failed reads are recorded with those of its other files.
+    pub(super) fn watched<'b>(&'b self, other_files: &'b WatchedFiles<'b>) -> Examined<'b> {
+        Examined {
+            config: self.config,
+            disk: other_files.1.of_disk(self.disk.clone()),
+            index: other_files.1.of_index(self.index.clone()),
+            other_files,
+            cold: self.cold.clone(),
+        }
+    }
+
+    async fn salvage_once(&self, progress: &mut dyn Progress) -> Result<(Salvaged, Vec<String>), RecoveryError> {
         let files = SmallFiles::read(self.disk.clone()).await?;
         if files.interrupted_rebuild().is_some() {
             return Err(RecoveryError::Interrupted);
@@ -188,7 +236,7 @@ impl Examined<'_> {
             let replaying = replay_latest(self.config, scratch, (&store, cluster.0), membership.groups(), progress);
             let (groups, ends) = Box::pin(replaying).await?;
             backup.groups = Some(groups);
-            continues_backup = salvaged.continues(&ends) && self.is_journal_accepted(membership, progress).await;
+            continues_backup = salvaged.continues(&ends);
         }
         let steps = &mut |what: &str, done, of| progress.step(what, done, of);
         let repaired = salvaged.repair(backup.after(Copies::default()), steps).await;
@@ -228,14 +276,6 @@ impl Examined<'_> {
             losses: repaired.losses.clone(),
             repaired: Some(repaired),
         })
-    }
-
-    /// Whether a start accepts the journal, whatever the index has. A salvage also accepts a truncated segment.
-    async fn is_journal_accepted(&self, membership: &ClusterMembership, progress: &mut dyn Progress) -> bool {
-        let (disk, index, identity) = (self.disk.clone(), Arc::new(MemoryIndex::new()), identity_in(membership));
-        let steps = &mut |what: &str, done, of| progress.step(what, done, of);
-        let opening = StoppedNode::open_reporting(disk, index, identity, membership.groups(), steps);
-        Box::pin(opening).await.is_ok()
     }
 
     async fn open_stopped(

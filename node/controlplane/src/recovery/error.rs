@@ -22,7 +22,7 @@ pub enum RecoveryError {
     /// It is damaged, and the other members may have everything.
     #[error(
         "{damage}. The other nodes have the same groups, so nothing needs to be lost. Start them, and then this node, which \
-         replaces a corrupt journal or index from them. If it still does not start, move its data directory aside, start it with an empty one, and run \
+         they refill. If it still does not start, move its data directory aside, start it with an empty one, and run \
          `holdfast cluster replace {node}`. Only if their quorum is permanently lost, add their remaining directories with \
          `--from DIR`, or continue from this one alone with `--accept-loss {list}`",
         list = list(.groups)
@@ -37,8 +37,8 @@ pub enum RecoveryError {
     },
     /// It has lost the file that names its cluster.
     #[error(
-        "the file `identity` is lost, and this node has peers. Move its data directory aside, start it with an empty one, and \
-         run `holdfast cluster replace`. If the quorum is lost, recover in the directory of another member; if there is none, \
+        "the file `identity` is lost, and this node has peers. Start them, and then this node, which they refill. \
+         If the quorum is lost, recover in the directory of another member; if there is none, \
          `holdfast salvage` exports the streams of this one"
     )]
     MemberWithoutIdentity,
@@ -58,6 +58,12 @@ pub enum RecoveryError {
     /// A rebuild would lose data, and nobody has agreed to it.
     #[error("{0}\nNothing was changed. To accept these losses, run the command at a terminal, or add `--yes`")]
     Unconfirmed(Box<Report>),
+    /// Each diagnosis has met read errors that passed.
+    #[error(
+        "reads of the data directory keep failing and succeeding in turn, so intact data would be taken for lost; nothing was \
+         changed. Copy the directory to a reliable disk, as with `ddrescue`, and run the command there"
+    )]
+    UnreliableDisk,
     /// Its damaged files cannot be set aside.
     #[error("failed to keep the damaged files in the folder `damaged` of the data directory: {0}")]
     Keep(io::Error),

@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, io, sync::Arc};
 
 use bytes::Bytes;
 use net::rt;
-use node_coldstorage::backup::restore::{Progress, RestoreError, Silence, offline};
+use node_coldstorage::backup::restore::{Progress, RestoreError, await_silence, offline};
 use node_membership::cluster::{Carried, FormerMember, IdentityError, protection, revocations_in};
 use node_membership::identity::{Restore, UniqueId};
 use node_policy::decision_row::DecisionRow;
-use node_raftstore::objects::{Options, Owner, Store};
+use node_raftstore::objects::{Options, Owner, Silence, Store};
 use node_raftstore::replication::{Copies, Replacement, Settings, StartError, discard_replicas};
 use storage::disk::Disk;
 
@@ -126,7 +126,7 @@ async fn take_over(
     progress: &mut dyn Progress,
 ) -> Result<(), RestoreError> {
     let cluster = report.cluster;
-    Silence::begin(store, cluster).await?.wait(progress).await?;
+    await_silence(&Silence::begin(store, cluster).await?, progress).await?;
     let owner = Owner {
         data: node.origin.0,
         cluster_name: report.cluster_name.clone(),

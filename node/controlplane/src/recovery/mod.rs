@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `site` | the node that is recovered, and what the operator asks for |
 //! | `diagnosis` | what is damaged in the node's directory, and what is left |
+//! | `second_try` | repeats the reads that have failed in a diagnosis |
 //! | `survivors`, `bucket` | where copies are found: other data directories; the S3 bucket |
 //! | `running` | the search for members that still run |
 //! | `report` | which copy of each group is kept, and what may be lost |
@@ -31,6 +32,7 @@ mod import;
 mod plan;
 mod report;
 mod running;
+mod second_try;
 mod site;
 mod survivors;
 
@@ -38,17 +40,18 @@ use std::io;
 
 use net::rt;
 use node_coldstorage::backup::restore::Progress;
-use node_membership::cluster::{IdentityError, SmallFiles, quarantine};
+use node_membership::cluster::{ClusterMembership, IdentityError, SmallFiles, quarantine};
 use node_membership::identity::UniqueId;
 use node_policy::config::Config;
 
 pub use bootstrap::RecoveringBootstrap;
+use diagnosis::{Diagnosis, ReplayedBackup, WatchedFiles, has_peers};
 pub use diagnosis::{Examined, OtherFiles};
-use diagnosis::{ReplayedBackup, has_peers};
 pub use error::{DirectoryError, RecoveryError};
 use execution::{execute, resume_rebuild};
 use plan::Plan;
 pub use report::{Action, GroupReport, Report, Source};
+use second_try::FailedReads;
 use site::{LocalNode, folder_of};
 pub use site::{OpenIndex, Request, Site};
 pub use survivors::Directory;
@@ -69,9 +72,7 @@ pub async fn prepare(
     let (clock, groups) = (site.clock.clone(), None);
     let mut backup = ReplayedBackup { clock, groups };
     let report = Box::pin(recover(config, (site, &*other_files), request, &mut backup, progress)).await;
-    if let Some(groups) = backup.groups {
-        groups.shutdown().await;
-    }
+    backup.shut_down().await;
     report
 }
 
@@ -82,7 +83,13 @@ async fn recover(
     replayed: &mut ReplayedBackup,
     progress: &mut dyn Progress,
 ) -> Result<Report, RecoveryError> {
-    let mut files = SmallFiles::read(site.disk.clone()).await?;
+    let (reads, mut diagnoses) = (FailedReads::default(), 0);
+    let files = loop {
+        let files = SmallFiles::read(reads.of_disk(site.disk.clone())).await;
+        if let Some(files) = reads.settle(&mut diagnoses, files).await? {
+            break files?;
+        }
+    };
     let resumed = match files.interrupted_rebuild() {
         Some(_) if request.dry_run => return Err(RecoveryError::Interrupted),
         Some(interrupted) => resume_rebuild(&mut site, interrupted.origin).await?,
@@ -95,12 +102,18 @@ async fn recover(
         other_files,
         cold: site.cold.clone(),
     };
-    let membership = examined.membership(&mut files, progress).await?;
-    let record = membership.bootstrap_record().ok_or(RecoveryError::NoData)?;
-    let (status, cluster, groups) = (membership.status(), record.cluster, membership.groups());
-    if let Some(&group) = request.accepted_losses.iter().find(|group| group.0 >= groups) {
-        return Err(RecoveryError::NoSuchGroup { group, groups });
-    }
+    let watched_files = WatchedFiles(other_files, reads.clone());
+    let (files, membership, diagnosis) = loop {
+        let watched = examined.watched(&watched_files);
+        let found = Box::pin(examine(&watched, files.clone(), &request, replayed, progress)).await;
+        if let Some(found) = reads.settle(&mut diagnoses, found).await? {
+            break found?;
+        }
+        replayed.shut_down().await;
+    };
+    drop(examined);
+    let status = membership.status();
+    let cluster = status.cluster.ok_or(RecoveryError::NoData)?;
     let origin = UniqueId::generate();
     let keep_in = folder_of(origin);
     let mut report = Report {
@@ -119,15 +132,11 @@ async fn recover(
         groups: Vec::new(),
         warnings: Vec::from_iter(resumed),
     };
-    let may_stay_member = !files.needs_new_member() && !request.is_forced(&membership);
+    let may_stay_member = may_stay_member(&files, &membership, &request);
     let may_suffice = may_stay_member && !report.damage.is_empty();
-    // A node that starts gets anything else from its peers.
-    if may_suffice && has_peers(&membership) {
+    let Some(diagnosis) = diagnosis else {
         return repair_files(&files, report, &keep_in).await;
-    }
-    let diagnosis = examined.diagnose(&membership, !request.others.is_empty(), replayed, progress);
-    let diagnosis = Box::pin(diagnosis).await?;
-    drop(examined);
+    };
     if may_suffice && diagnosis.is_intact() && replayed.groups.is_none() {
         return repair_files(&files, report, &keep_in).await;
     }
@@ -160,6 +169,33 @@ async fn recover(
     }
     plan.check(config, &request)?;
     Box::pin(execute(&node, plan, replayed, progress)).await
+}
+
+/// Reads the directory. The diagnosis is left out if only small files need a repair here.
+async fn examine(
+    examined: &Examined<'_>,
+    mut files: SmallFiles,
+    request: &Request,
+    replayed: &mut ReplayedBackup,
+    progress: &mut dyn Progress,
+) -> Result<(SmallFiles, ClusterMembership, Option<Diagnosis>), RecoveryError> {
+    let membership = examined.membership(&mut files, progress).await?;
+    membership.bootstrap_record().ok_or(RecoveryError::NoData)?;
+    let groups = membership.groups();
+    if let Some(&group) = request.accepted_losses.iter().find(|group| group.0 >= groups) {
+        return Err(RecoveryError::NoSuchGroup { group, groups });
+    }
+    // A node that starts gets anything else from its peers.
+    if may_stay_member(&files, &membership, request) && !files.damage().is_empty() && has_peers(&membership) {
+        return Ok((files, membership, None));
+    }
+    let diagnosis = examined.diagnose(&membership, !request.others.is_empty(), replayed, progress);
+    let diagnosis = Box::pin(diagnosis).await?;
+    Ok((files, membership, Some(diagnosis)))
+}
+
+fn may_stay_member(files: &SmallFiles, membership: &ClusterMembership, request: &Request) -> bool {
+    !files.needs_new_member() && !request.is_forced(membership)
 }
 
 async fn repair_files(files: &SmallFiles, report: Report, keep_in: &str) -> Result<Report, RecoveryError> {

@@ -177,13 +177,14 @@ impl Plan {
             DecisionRow::RecoveryOnEdge.record();
             return Err(RecoveryError::Edge);
         }
+        // Before the groups without a copy, which these nodes may have.
+        if !self.abandoned.is_subset(&request.lost_nodes) {
+            return Err(RecoveryError::NodesNotNamed(self.abandoned.iter().copied().collect()));
+        }
         let lost = self.report.lost_groups();
         if !lost.iter().all(|group| request.accepted_losses.contains(group)) {
             DecisionRow::RecoveryLossNotAccepted.record();
             return Err(RecoveryError::NoCopy(lost));
-        }
-        if !self.abandoned.is_subset(&request.lost_nodes) {
-            return Err(RecoveryError::NodesNotNamed(self.abandoned.iter().copied().collect()));
         }
         if self.report.is_lossy_rebuild() && !request.accepts_damage {
             let mut report = Box::new(self.report.clone());

@@ -25,6 +25,7 @@
 //! | `revocations` | static access tokens that are revoked in the whole cluster |
 //! | `reservations` | what requests hold |
 //! | `fitness` | whether other voters could lead better than this node |
+//! | `reset_time` | sets the time of groups back that is ahead of the clocks |
 //! | `store_check` | whether this node, and those that ask to join, use the cluster's object store |
 //! | `tasks` | the background tasks of all parts |
 //! | `waiters` | readers that wait for a stream to change |
@@ -68,6 +69,7 @@ mod reservations;
 pub mod retention;
 pub mod revocations;
 pub(crate) mod snapshots;
+pub mod reset_time;
 pub mod store_check;
 pub mod tasks;
 mod upload_ahead;

@@ -18,6 +18,7 @@ use super::{
     MembershipSettings,
     layout::Layout,
     rejection::Rejection,
+    startup::Peer,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
 use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestorePlan, RestoredCluster, UniqueId};
@@ -183,16 +184,16 @@ pub enum IdentityError {
         known: u32,
     },
     /// The file is damaged.
-    #[error("the file `identity` in the data directory is corrupt ({0}); run `holdfast recover`")]
+    #[error("the file `identity` in the data directory is corrupt ({0}). Run `holdfast recover`")]
     Damaged(String),
     /// So is the file `starts`.
-    #[error("the file `starts` in the data directory is corrupt ({0}); run `holdfast recover`")]
+    #[error("the file `starts` in the data directory is corrupt ({0}). Run `holdfast recover`")]
     DamagedStarts(String),
     /// The journal and the index may not belong together.
     #[error("`holdfast recover` was interrupted while it rebuilt the data directory; run it again")]
     Rebuilding,
     /// The file is missing in a directory that has been used.
-    #[error("the data directory contains a journal but no file `identity`; run `holdfast recover`")]
+    #[error("the data directory contains a journal but no file `identity`. Run `holdfast recover`")]
     Missing,
     /// The directory must not be started again.
     #[error(
@@ -202,6 +203,14 @@ pub enum IdentityError {
     /// The disk failed.
     #[error("failed to read or write the file `identity` in the data directory: {0}")]
     Io(#[from] io::Error),
+}
+
+impl IdentityError {
+    /// Whether a small file is damaged or missing.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged(_) | Self::DamagedStarts(_) | Self::Missing)
+    }
 }
 
 fn named(cluster: &str) -> String {
@@ -238,6 +247,27 @@ impl Identity {
             restore_plan: None,
             layout: None,
         }
+    }
+
+    /// This unused identity as a member of the cluster of a peer, if the peer's record has its directory.
+    pub(super) fn as_member_beside(&self, peer: &Peer) -> Option<Self> {
+        let record = peer.hello.bootstrap.clone().filter(|_| self.bootstrap.is_none())?;
+        let member_id = record.member_with(self.data)?;
+        Some(Self {
+            member_id,
+            groups: peer.hello.groups,
+            restore: peer.extension.restore,
+            layout: peer.extension.layout.clone().filter(|_| member_id.epoch() == 0),
+            bootstrap: Some(record),
+            bootstrapped: true,
+            refill: None,
+            ..self.clone()
+        })
+    }
+
+    /// Whether its cluster has other members.
+    pub(super) fn has_peers(&self) -> bool {
+        self.bootstrap.as_ref().is_some_and(|record| record.members.len() > 1)
     }
 
     /// The layout of the bootstrap, unless this directory was added or recovered later.

@@ -25,6 +25,7 @@ use super::{
     MembershipSettings,
     identity_file::{Identity, IdentityError, is_rebuilding},
     join_requests::Admission,
+    location::Location,
     log_format::{FormatAgreement, LOG_FORMAT_MEMBERSHIP_CHANGES},
     object_stores::StoreName,
     promises::Promises,
@@ -81,6 +82,7 @@ pub(super) struct Inner {
     /// The promise that earlier starts may still be bound by.
     earlier_promise: Duration,
     pub(super) starts: tokio::sync::Mutex<Starts>,
+    pub(super) location: Arc<tokio::sync::Mutex<Location>>,
     /// This start.
     start: Start,
     /// Whether this start is on the disk. Until then no peer may learn of it.
@@ -139,10 +141,15 @@ impl ClusterMembership {
             if is_rebuilding(&*files, stored.as_ref()).await? {
                 return Err(IdentityError::Rebuilding);
             }
-            Ok::<_, IdentityError>((stored, Starts::begin(&*files).await?))
+            let starts = Starts::read(&*files, stored.as_ref()).await?;
+            let starts = starts.map_err(IdentityError::DamagedStarts)?.next();
+            let location = Location::read(&*files, stored.as_ref().is_some_and(|it| it.bootstrapped)).await?;
+            Ok::<_, IdentityError>((stored, starts, location))
         });
-        let (stored, starts) = reading.await.map_err(io::Error::other)??;
-        Self::with_files(disk, settings, stored, starts)
+        let (stored, starts, location) = reading.await.map_err(io::Error::other)??;
+        let membership = Self::with_files(disk, settings, stored, starts)?;
+        *membership.0.location.lock().await = location;
+        Ok(membership)
     }
 
     /// The membership of a directory whose files have this content.
@@ -177,6 +184,7 @@ impl ClusterMembership {
             replacing: Arc::default(),
             start: starts.own,
             starts: tokio::sync::Mutex::new(starts),
+            location: Arc::default(),
             is_persisted: AtomicBool::new(false),
             lacks_access_rules: AtomicBool::new(false),
             options: Mutex::default(),
@@ -449,22 +457,8 @@ impl ClusterMembership {
             return Ok(());
         };
         tracing::info!(cluster = %record.cluster, members = ?record.addresses(), "joining a cluster");
-        self.replace(
-            |identity| match (&identity.bootstrap, record.member_with(identity.data)) {
-                (None, Some(node_id)) => Identity {
-                    member_id: node_id,
-                    groups: peer.hello.groups,
-                    restore: peer.extension.restore,
-                    layout: peer.extension.layout.clone().filter(|_| node_id.epoch() == 0),
-                    bootstrap: Some(record),
-                    bootstrapped: true,
-                    refill: None,
-                    ..identity
-                },
-                _ => identity,
-            },
-        )
-        .await
+        self.replace(|identity| identity.as_member_beside(peer).unwrap_or(identity))
+            .await
     }
 
     /// Changes the identity, on disk and then in memory. Completes even if the caller is dropped.

@@ -13,6 +13,7 @@
 //! | `identity_file`, `text_file`, `marker_file` | the file `identity` in the data directory; the form of such files; empty ones |
 //! | `revocations_file` | this node's copy of the revoked access tokens |
 //! | `starts` | tells a data directory from an older copy of it |
+//! | `location` | the same where no peer can; its claims of the object store |
 //! | `protection` | keeps protected data from being served without access rules |
 //! | `plain_peers` | peers that do not authenticate, while a cluster adds its secret |
 //! | `handshake_result` | the rules by which a node accepts or rejects another one; pure |
@@ -27,6 +28,7 @@
 //! | `admission`, `join_requests` | what a node makes of the roster, and of nodes that ask to join; their state |
 //! | `recovery` | the identities of the directories of a forced recovery |
 //! | `small_files` | `identity` and `starts` for a recovery, which finds them damaged |
+//! | `lost_files` | the same for a member, which turns to its peers |
 //! | `carried_file` | what a restore or a forced recovery must not roll back |
 //! | `member_settings` | the settings of all members, for decisions that destroy data |
 //! | `quarantine` | quarantine of corrupt data, after which the node is rebuilt from its peers |
@@ -46,7 +48,9 @@ mod identity_file;
 mod join;
 mod join_requests;
 mod layout;
+mod location;
 mod log_format;
+mod lost_files;
 mod marker_file;
 mod member_settings;
 mod membership;

@@ -24,6 +24,8 @@ pub struct SmallFiles {
     /// `None` in a new directory, or if it is lost.
     identity: Option<Identity>,
     starts: Starts,
+    /// Present if `starts` is lost.
+    substitute: Option<Starts>,
     damaged: Vec<DamagedFile>,
     is_rebuilding: bool,
 }
@@ -74,11 +76,17 @@ impl SmallFiles {
             }
             read => read?,
         };
-        let starts = match starts::FILE.read(&*disk).await?.transpose() {
-            Ok(starts) => starts,
+        let mut substitute = None;
+        let starts = match Starts::read(&*disk, identity.as_ref()).await? {
+            Ok(starts) => Some(starts),
             Err(how) => {
                 let (starts, stored) = starts::FILE.correct(&*disk).await.unzip();
-                note(starts::NAME, how.to_string(), stored);
+                if starts.is_none() {
+                    substitute = Some(Starts::substitute(
+                        starts::FILE.read(&*disk).await?.and_then(Result::ok),
+                    ));
+                }
+                note(starts::NAME, how, stored);
                 starts
             }
         };
@@ -87,6 +95,7 @@ impl SmallFiles {
             disk,
             identity,
             starts: starts.unwrap_or_default(),
+            substitute,
             damaged,
         })
     }
@@ -115,9 +124,32 @@ impl SmallFiles {
     /// Whether a file is lost without which the node cannot continue as the same member. Only peers need `starts`.
     #[must_use]
     pub fn needs_new_member(&self) -> bool {
-        let record = self.identity.as_ref().and_then(|identity| identity.bootstrap.as_ref());
-        let has_peers = record.is_some_and(|record| record.members.len() > 1);
-        self.lacks_identity() || has_peers && self.is_lost(starts::NAME)
+        self.lacks_identity() || self.has_peers() && self.is_lost(starts::NAME)
+    }
+
+    pub(super) fn has_peers(&self) -> bool {
+        self.identity.as_ref().is_some_and(Identity::has_peers)
+    }
+
+    /// Replaces a lost identity in memory.
+    pub(super) fn set_identity(&mut self, identity: Identity) {
+        self.identity = Some(identity);
+    }
+
+    /// The membership with which the directory asks for its quarantine.
+    pub(super) fn for_quarantine(&self, settings: MembershipSettings) -> Result<ClusterMembership, IdentityError> {
+        let starts = self.substitute.as_ref().unwrap_or(&self.starts).clone().next();
+        ClusterMembership::with_files(self.disk.clone(), settings, self.identity.clone(), starts)
+    }
+
+    /// Writes both files again, of which none is lost.
+    pub(super) async fn write_corrected(self) -> io::Result<()> {
+        let identity = self.identity.expect("a member has an identity");
+        let writing = rt::offload(async move {
+            self.starts.store(self.disk.clone()).await?;
+            identity.write(self.disk).await
+        });
+        writing.await.map_err(io::Error::other)?
     }
 
     /// The recovery that was interrupted before its new journal was in place, if there is one.

@@ -13,10 +13,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt;
+use node_model::stream::LOG_FORMAT_HISTORY;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
-use super::{identity_file::IdentityError, text_file::TextFile};
+use super::{identity_file::Identity, text_file::TextFile};
 use crate::identity::UniqueId;
 
 /// The name of the file.
@@ -80,6 +81,9 @@ pub(super) struct Starts {
     /// Whether it has started with `access.required = false` since it last had any.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_opened: bool,
+    /// See [`Starts::substitute`]. The directory must not take part in Raft with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_substitute: bool,
 }
 
 /// What a node makes of a start that another one shows.
@@ -96,20 +100,44 @@ pub(super) enum StartCheck {
 }
 
 impl Starts {
-    /// Reads the file, and counts a start in memory. The node connects to others only after [`Starts::store`].
+    /// Reads the file of a directory with this identity, or tells how it is damaged.
     ///
     /// # Errors
-    /// If the disk fails, or the file is damaged.
-    pub(super) async fn begin(disk: &dyn Disk) -> Result<Self, IdentityError> {
-        let read = FILE.read(disk).await?.unwrap_or_else(|| Ok(Self::default()));
-        let mut starts: Self = read.map_err(|how| IdentityError::DamagedStarts(how.to_string()))?;
-        let Start { count, token, .. } = starts.own;
-        starts.own = Start {
+    /// If the disk fails.
+    pub(super) async fn read(disk: &dyn Disk, identity: Option<&Identity>) -> io::Result<Result<Self, String>> {
+        // Only peers need the file. The directories of version 0.1.0 lack it, and their log format is older.
+        let is_needed = identity.is_some_and(|it| it.has_peers() && it.log_format >= Some(LOG_FORMAT_HISTORY));
+        Ok(match FILE.read::<Self>(disk).await? {
+            None if is_needed => Err("it is missing".to_owned()),
+            Some(Ok(starts)) if starts.is_substitute => Err("an earlier start has found it so".to_owned()),
+            None => Ok(Self::default()),
+            Some(read) => read.map_err(|how| how.to_string()),
+        })
+    }
+
+    /// Counts a start in memory. The node connects to others only after [`Starts::store`].
+    pub(super) fn next(mut self) -> Self {
+        let Start { count, token, .. } = self.own;
+        self.own = Start {
             count: count + 1,
             token: rt::random_u64(),
             former: token,
         };
-        Ok(starts)
+        self
+    }
+
+    /// What stands in for a lost file while the node asks for a quarantine. Peers accept its start as a later one than any that they
+    /// have met. It continues the substitute of an earlier attempt, if there is one.
+    pub(super) fn substitute(earlier: Option<Self>) -> Self {
+        let own = Start {
+            count: 1 << 48,
+            ..Start::default()
+        };
+        earlier.filter(|it| it.is_substitute).unwrap_or(Self {
+            own,
+            is_substitute: true,
+            ..Self::default()
+        })
     }
 
     /// Stores what was noted.
@@ -214,10 +242,10 @@ crc32c 3c7eaa3f
     fn each_start_follows_the_one_before() {
         net_testkit::run(async {
             let disk = Arc::new(MemoryDisk::new());
-            let starts = Starts::begin(&*disk).await.unwrap();
+            let starts = Starts::read(&*disk, None).await.unwrap().unwrap().next();
             let first = starts.own;
             starts.store(disk.clone()).await.unwrap();
-            let second = Starts::begin(&*disk).await.unwrap().own;
+            let second = Starts::read(&*disk, None).await.unwrap().unwrap().next().own;
             assert_eq!((first.count, second.count, second.former), (1, 2, first.token));
             assert!(second.may_follow(&first) && !first.may_follow(&second));
         });

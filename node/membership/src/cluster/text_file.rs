@@ -6,11 +6,11 @@
 //! { JSON }
 //! ```
 
-use std::io;
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
-use storage::disk::Disk;
+use storage::disk::{Disk, File};
 use storage::error::{READ_ATTEMPTS, is_media_error};
 
 /// A longer file is none of these; bytes.
@@ -88,6 +88,11 @@ impl TextFile {
     /// Replaces the file, durably.
     pub(super) async fn write(&self, disk: &dyn Disk, value: &impl Serialize) -> io::Result<()> {
         write_new(disk, self.new_name, self.render(value)?).await?;
+        self.commit(disk).await
+    }
+
+    /// Replaces the file by the new one, which is synced.
+    pub(super) async fn commit(&self, disk: &dyn Disk) -> io::Result<()> {
         disk.rename(self.new_name, self.name).await?;
         disk.sync_dir("").await
     }
@@ -120,15 +125,20 @@ impl TextFile {
     }
 }
 
-/// Writes and syncs a new file. One of that name can only be left from a crash, and is replaced.
-pub(super) async fn write_new(disk: &dyn Disk, name: &str, text: impl Into<Bytes>) -> io::Result<()> {
-    let file = match disk.create(name).await {
+/// Creates a file. One of that name can only be left from a crash, and is replaced.
+pub(super) async fn create_anew(disk: &dyn Disk, name: &str) -> io::Result<Arc<dyn File>> {
+    match disk.create(name).await {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             disk.remove(name).await?;
-            disk.create(name).await?
+            disk.create(name).await
         }
-        file => file?,
-    };
+        file => file,
+    }
+}
+
+/// Writes and syncs such a file.
+pub(super) async fn write_new(disk: &dyn Disk, name: &str, text: impl Into<Bytes>) -> io::Result<()> {
+    let file = create_anew(disk, name).await?;
     file.write_at(0, vec![text.into()]).await?;
     file.sync().await
 }

@@ -227,6 +227,7 @@ impl<'a> Evaluation<'a> {
             Op::Trim(trim) => self.trim(*trim),
             Op::RenewTtl(renew) => self.renew_ttl(*renew),
             Op::RestartTtl { at_ms } => self.restart_ttl(*at_ms),
+            Op::RewindTimers => self.rewind_timers(),
             Op::Import(import) => self.import(import),
             Op::Expire => self.expire(),
             Op::KeepAlive => self.keep_alive(),
@@ -238,6 +239,7 @@ impl<'a> Evaluation<'a> {
             | Op::Tiered(_)
             | Op::Clip(_)
             | Op::Carve(_)
+            | Op::RewindTime
             | Op::StartHistory { .. }
             | Op::Subscription(_) => Err(Refusal::NotFound),
             Op::Snapshot(op) => self.snapshot(op),

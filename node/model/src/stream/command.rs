@@ -202,6 +202,16 @@ pub enum Op {
     },
     /// Carve different chunks. The command's stream is [`Tiered::placeholder_stream`].
     Carve(Vec<Carve>),
+    /// Set the group's time to that of this command, if it is more than [`Op::AHEAD_MS_MAX`] ahead. The command's stream is
+    /// [`Tiered::placeholder_stream`].
+    RewindTime,
+    /// After that: let the timers of the stream that count from a later time count from now.
+    RewindTimers,
+}
+
+impl Op {
+    /// By how many milliseconds the time of a group may be ahead of a right clock, because the clocks of leaders differ.
+    pub const AHEAD_MS_MAX: u64 = 10_000;
 }
 
 /// `PATCH`. The sender computes the new policy and its marks from the stream's row. The command is refused if the stream
@@ -368,6 +378,7 @@ impl Command {
             | Op::Trim(_)
             | Op::RenewTtl(_)
             | Op::RestartTtl { .. }
+            | Op::RewindTimers
             | Op::Import(_)
             | Op::Expire
             | Op::KeepAlive
@@ -383,6 +394,7 @@ impl Command {
             | Op::Tiered(_)
             | Op::Clip(_)
             | Op::Carve(_)
+            | Op::RewindTime
             | Op::StartHistory { .. } => group.0 < groups,
             Op::Bucket(_) => group == REGISTRY_GROUP,
         }
@@ -401,6 +413,7 @@ impl Command {
             Op::Trim(_)
             | Op::RenewTtl(_)
             | Op::RestartTtl { .. }
+            | Op::RewindTimers
             | Op::Import(_)
             | Op::Expire
             | Op::KeepAlive
@@ -410,6 +423,7 @@ impl Command {
             | Op::Tiered(_)
             | Op::Clip(_)
             | Op::Carve(_)
+            | Op::RewindTime
             | Op::EvictProducer(_)
             | Op::StartHistory { .. }
             | Op::SetRetention(_)

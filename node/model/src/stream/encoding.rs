@@ -12,7 +12,7 @@ use super::{
     fork::ForkOp,
     log_format::{
         LOG_FORMAT, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_EXTERNAL_BODY, LOG_FORMAT_HISTORY,
-        LOG_FORMAT_POOLS, LOG_FORMAT_SEQUENCED, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
+        LOG_FORMAT_POOLS, LOG_FORMAT_REWIND, LOG_FORMAT_SEQUENCED, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
     },
     tiered::FrameLen,
     versioned::{self, BadFormat},
@@ -54,6 +54,9 @@ const VERSION_STORAGE: u8 = LOG_FORMAT_STORAGE;
 /// Version byte of a meta that needs [`LOG_FORMAT_ATTEMPTS`]. The layout is that of [`VERSION_STORAGE`].
 const VERSION_ATTEMPTS: u8 = LOG_FORMAT_ATTEMPTS;
 
+/// Version byte of a meta that needs [`LOG_FORMAT_REWIND`]. The layout is that of [`VERSION_STORAGE`].
+const VERSION_REWIND: u8 = LOG_FORMAT_REWIND;
+
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.
     #[must_use]
@@ -63,6 +66,7 @@ impl Command {
             Some(_) => VERSION_EXTERNAL,
         };
         match &self.op {
+            Op::RewindTime | Op::RewindTimers => VERSION_REWIND,
             Op::Discard | Op::Import(_) | Op::RestartTtl { .. } => VERSION_ATTEMPTS,
             Op::Carve(_) | Op::Fork(ForkOp::Narrow(_)) => VERSION_ATTEMPTS,
             Op::Append(append) if append.is_claim(self.body_len()) => VERSION_ATTEMPTS,
@@ -103,7 +107,7 @@ impl Command {
             (version @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS), external) => {
                 versioned::encode(version, &(external, self.options, self))
             }
-            (version @ (VERSION_STORAGE | VERSION_ATTEMPTS), external) => {
+            (version @ (VERSION_STORAGE | VERSION_ATTEMPTS | VERSION_REWIND), external) => {
                 let fields = (external, self.options, self, self.options.lifecycle, self.frame_lens());
                 versioned::encode(version, &fields)
             }
@@ -142,10 +146,9 @@ impl Command {
             }
             _ => {
                 // An unknown version is reported as differing from the newest.
-                let version = if found == VERSION_STORAGE {
-                    found
-                } else {
-                    VERSION_ATTEMPTS
+                let version = match found {
+                    VERSION_STORAGE | VERSION_ATTEMPTS => found,
+                    _ => VERSION_REWIND,
                 };
                 let (mut external, options, mut command, lifecycle, frame_lens) =
                     versioned::decode(what, version, meta)?;

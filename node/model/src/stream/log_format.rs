@@ -34,21 +34,25 @@ pub const LOG_FORMAT_STORAGE: u8 = 11;
 /// that keep only that.
 pub const LOG_FORMAT_ATTEMPTS: u8 = 12;
 
+/// The first format in which an operator may set the time of a group back.
+pub const LOG_FORMAT_REWIND: u8 = 13;
+
 /// The newest format that this program reads. It reads all older ones, too.
-pub const LOG_FORMAT: u8 = LOG_FORMAT_ATTEMPTS;
+pub const LOG_FORMAT: u8 = LOG_FORMAT_REWIND;
 
 #[cfg(test)]
 mod tests {
     use super::LOG_FORMAT;
 
     /// Each version, and the newest log format that it writes. Only add rows.
-    const VERSIONS: [(&str, u8); 6] = [
+    const VERSIONS: [(&str, u8); 7] = [
         ("0.1.0", 4),
         ("0.2.0", 6),
         ("0.3.0", 9),
         ("0.4.0", 11),
         ("0.5.0", 12),
         ("0.6.0", 12),
+        ("0.7.0", 13),
     ];
 
     /// A log format is irreversible, so operators must be able to tell from the version which one a binary writes.

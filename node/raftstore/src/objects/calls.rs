@@ -235,8 +235,16 @@ impl Store {
 
     /// Reads the head of a small file in one call. It is not cached.
     pub(super) async fn small_file<T: DeserializeOwned>(&self, kind: Kind, key: &str) -> Result<T, ColdReadError> {
+        self.file(kind, key, WHOLE_BYTES_MAX).await
+    }
+
+    /// The same for a file of up to so many bytes.
+    ///
+    /// # Errors
+    /// If it is missing or corrupt, or the object store is unreachable.
+    pub async fn file<T: DeserializeOwned>(&self, kind: Kind, key: &str, bytes_max: u64) -> Result<T, ColdReadError> {
         let head = |bytes: &Bytes| kind.unseal(bytes).map(|(head, _)| head);
-        self.decoded(&Arc::from(key), 0..WHOLE_BYTES_MAX, head).await
+        self.decoded(&Arc::from(key), 0..bytes_max, head).await
     }
 
     fn check_verified(&self) -> Result<(), StoreError> {

@@ -22,6 +22,8 @@
 //! | `requests`, `request_state` | requests to back up, or to delete garbage, ahead of schedule |
 //! | `discovery` | the clusters in a store that other programs may share |
 //! | `owner`, `claim` | which cluster the objects belong to |
+//! | `directory_claims` | which copy of a data directory uses them |
+//! | `silence` | whether their cluster still runs |
 //! | `protection` | the record that they hold protected data |
 //! | `marks` | objects by which nodes recognise that they use the same store |
 //!
@@ -35,6 +37,7 @@ mod blocks;
 mod calls;
 mod claim;
 mod damage;
+mod directory_claims;
 mod discovery;
 mod disk_cache;
 mod envelope;
@@ -54,6 +57,7 @@ mod request_state;
 mod requests;
 mod run;
 mod run_cache;
+mod silence;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -63,6 +67,7 @@ pub use blocking::Blocking;
 pub use calls::{PAGE, Put, upload_timeout};
 pub use claim::Owner;
 pub use damage::KnownDamage;
+pub use directory_claims::{ClaimChain, LastClaim};
 pub(crate) use disk_cache::FOLDER as DISK_CACHE_FOLDER;
 pub use envelope::{BadObject, Kind};
 pub use error::{ColdReadError, StoreError};
@@ -77,4 +82,5 @@ pub use owner::{
 pub use packing::{ObjectBuilder, StreamChunk, next_run};
 pub use request_state::{BackupState, Purge, PurgeProgress, Purged};
 pub use run::StoredRun;
+pub use silence::{Silence, is_running};
 pub use store::{Options, READS_MAX, Store, Traffic, TrafficNow, count};

@@ -81,7 +81,8 @@ pub fn is_taken_over(generation: u64, owner: &Owner, is_ours: impl Fn(UniqueId) 
     generation > 0 && !is_ours(UniqueId(owner.data))
 }
 
-fn generation_of(prefix: &str, name: &str) -> Option<u64> {
+/// The number that follows the prefix in a name.
+pub(super) fn number_in(prefix: &str, name: &str) -> Option<u64> {
     let digits = name.strip_prefix(prefix)?;
     (digits.len() == 16).then(|| u64::from_str_radix(digits, 16).ok())?
 }
@@ -146,10 +147,11 @@ impl Store {
     pub async fn owner(&self, cluster: u128) -> Result<Option<(u64, Owner)>, StoreError> {
         let prefix = owner_prefix(cluster);
         let names = self.names(&prefix, None).await?;
+        self.check_own_claim(&names);
         let Some((generation, name)) = names
             .iter()
             .rev()
-            .find_map(|name| Some((generation_of(&prefix, name)?, name)))
+            .find_map(|name| Some((number_in(&prefix, name)?, name)))
         else {
             return Ok(None);
         };
@@ -164,7 +166,7 @@ impl Store {
     pub async fn owners(&self, cluster: u128) -> Result<Vec<(u64, Owner)>, StoreError> {
         let (prefix, mut owners) = (owner_prefix(cluster), Vec::new());
         for name in self.names(&prefix, None).await? {
-            let Some(generation) = generation_of(&prefix, &name) else {
+            let Some(generation) = number_in(&prefix, &name) else {
                 continue;
             };
             match self.small_file(OWNER, &name).await {

@@ -24,6 +24,7 @@ use tokio::sync::Semaphore;
 use super::audit::{Audit, ObjectAudit};
 use super::claim::OwnershipClaim;
 use super::damage::{KnownDamage, WHOLE};
+use super::directory_claims::ClaimChain;
 use super::disk_cache::DiskCache;
 use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
 use super::error::ColdReadError;
@@ -159,6 +160,8 @@ pub struct Store {
     is_verified: AtomicBool,
     /// The claim that is made before the first upload, if clusters are restored from here.
     pub(crate) ownership_claim: Option<OwnershipClaim>,
+    /// The number of the last claim that this process has attempted for its directory.
+    pub(super) own_claim: Mutex<Option<(ClaimChain, u64)>>,
     pub(super) requests: Requests,
     /// Whether it is in the data directory of this node.
     is_local: bool,
@@ -209,6 +212,7 @@ impl Store {
             traffic: Traffic::default(),
             is_verified: AtomicBool::new(true),
             ownership_claim: None,
+            own_claim: Mutex::default(),
             requests: Requests::default(),
             is_local: false,
             damage: KnownDamage::default(),

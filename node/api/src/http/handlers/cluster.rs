@@ -11,7 +11,7 @@ use http_body::Body;
 use node_coldstorage::backup::{BackupNowError, back_up_within};
 use node_controlplane::operations::{AdminRequestError, AdminRequestRefused, ErasureError, ScrubScope};
 use node_dataplane::admin_api::{Accepted, Acknowledged, AdminRequest, Checked, ClusterScrub};
-use node_dataplane::service::WriteError;
+use node_dataplane::service::{WriteError, reset_time::ResetTimeError};
 use node_raftstore::replication::Unavailable;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ use super::{context::Context, revocation, subscriptions};
 use crate::http::{
     body,
     errors::{ApiError, ErrorCode},
-    local, query,
+    local, query, refusal,
     response::{self, HttpResult},
     routes::ClusterPath,
 };
@@ -101,6 +101,14 @@ pub(super) async fn cluster(
             json!(Acknowledged { status })
         }
         ClusterPath::RotateWebhookKey => json!(subscriptions::rotate_webhook_key(cx).await?),
+        ClusterPath::ResetTime => {
+            cx.node.reset_time(cx.deadline()).await.map_err(|error| match error {
+                ResetTimeError::UpgradeUnfinished(_) => ErrorCode::UpgradeUnfinished.with_message(error.to_string()),
+                ResetTimeError::Write(error) => refusal::write_failed(error, head),
+            })?;
+            let status = "no group's time is ahead of the clocks".into();
+            json!(Acknowledged { status })
+        }
         ClusterPath::Nodes => json!(operations.report().await.map_err(refused)?),
         ClusterPath::Operations => json!(operations.list().await.map_err(refused)?),
         ClusterPath::Operation(number) => {

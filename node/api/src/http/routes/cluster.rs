@@ -32,6 +32,8 @@ pub(in crate::http) enum ClusterPath {
     Flush,
     /// `/cluster/rotate-webhook-key`
     RotateWebhookKey,
+    /// `/cluster/reset-time`
+    ResetTime,
 }
 
 impl ClusterPath {
@@ -59,6 +61,7 @@ impl ClusterPath {
             ["transfer-leader"] => Self::TransferLeader,
             ["trigger-snapshot" | "purge-log"] => Self::Flush,
             ["rotate-webhook-key"] => Self::RotateWebhookKey,
+            ["reset-time"] => Self::ResetTime,
             _ => return None,
         })
     }
@@ -99,6 +102,7 @@ mod tests {
             ("trigger-snapshot", Some(ClusterPath::Flush), "POST"),
             ("purge-log", Some(ClusterPath::Flush), "POST"),
             ("rotate-webhook-key", Some(ClusterPath::RotateWebhookKey), "POST"),
+            ("reset-time", Some(ClusterPath::ResetTime), "POST"),
             ("operations/x", None, ""),
             ("operations/41/stop", None, ""),
             ("other", None, ""),

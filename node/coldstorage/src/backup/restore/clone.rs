@@ -21,8 +21,8 @@ use storage::cold::ColdStore;
 use storage::disk::Disk;
 
 use super::{
-    BackupReader, FilledGroups, Found, Progress, Request, RestoreError, Target, bootstrap_settings, found,
-    open_directory, rehearsal::rehearse,
+    BackupReader, FilledGroups, Found, Progress, Request, RestoreError, Target, bootstrap_settings, open_directory,
+    rehearsal::rehearse,
 };
 
 /// Files that are copied concurrently. Each is in memory meanwhile.
@@ -51,7 +51,7 @@ pub async fn prepare_clone(
     progress: &mut dyn Progress,
 ) -> Result<Found, RestoreError> {
     let (settings, target, now_ms) = (bootstrap_settings(config)?, request.target, request.now_ms);
-    let (mut found, mut backup) = found::open(config, source.clone(), target, now_ms, progress).await?;
+    let (mut found, mut backup) = request.open(config, source.clone(), target, progress).await?;
     let groups = found.groups.len() as u32;
     let membership = open_directory(disk, settings, found.cluster, groups).await?;
     membership.may_restore()?;
@@ -87,7 +87,7 @@ pub async fn prepare_clone(
             Err(error) => return Err(error),
             Ok(()) => break,
         }
-        (found, backup) = found::open(config, source.clone(), target, now_ms, progress).await?;
+        (found, backup) = request.open(config, source.clone(), target, progress).await?;
     }
 
     let claimed = store.owner(cluster.0).await?.map_or(0, |(generation, _)| generation);

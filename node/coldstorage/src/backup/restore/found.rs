@@ -36,6 +36,11 @@ pub struct Found {
     /// The requested time, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub at_ms: Option<u64>,
+    /// The time to which all groups of the latest backup are brought, in Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub common_ms: Option<u64>,
+    /// How many later entries of the backup are left out for that.
+    pub discarded_entries: u64,
     /// What cannot be restored, and other effects that the operator may not expect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -79,7 +84,7 @@ impl fmt::Display for Found {
             )?;
         }
         let oldest = self.groups.iter().map(|group| group.at_ms).min().unwrap_or_default();
-        match self.at_ms.map(timestamp) {
+        match self.at_ms.or(self.common_ms).map(timestamp) {
             Some(at) => write!(
                 f,
                 "Each stream is restored as of {at}. A group with an earlier time has no later entry in the backup."
@@ -90,6 +95,13 @@ impl fmt::Display for Found {
                  backup is from {}.",
                 timestamp(oldest)
             )?,
+        }
+        if self.discarded_entries > 0 {
+            let count = self.discarded_entries;
+            write!(
+                f,
+                "\nOnly some groups are backed up further; --keep-all also restores their later entries: {count}."
+            )?;
         }
         if let Some(count) = self.revocations {
             write!(
@@ -161,6 +173,8 @@ pub(super) async fn found(
         generation: 0,
         groups,
         at_ms,
+        common_ms: None,
+        discarded_entries: 0,
         warnings: Vec::new(),
         is_incomplete: false,
         revocations: None,

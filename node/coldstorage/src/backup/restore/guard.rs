@@ -10,9 +10,9 @@ use node_membership::cluster::ClusterMembership;
 use node_membership::identity::UniqueId;
 use node_model::ids::{GroupId, NodeId};
 use node_policy::config::ExistingBackup;
-use node_raftstore::objects::{Store, StoreError};
+use node_raftstore::objects::{Silence, Store, StoreError, is_running};
 
-use super::{BackupReader, Found, RestoreError, Silence, check_groups, found, silence, take_over};
+use super::{BackupReader, Found, RestoreError, await_silence, check_groups, found, take_over};
 use crate::backup::file_prefix;
 
 /// Why no cluster is bootstrapped.
@@ -101,7 +101,7 @@ pub(super) async fn check(
 
 /// The clusters that do not evidently run. All are watched at once, so that the evidence for each is recent.
 async fn silent_among(store: &Store, clusters: &[UniqueId]) -> Result<Vec<UniqueId>, StoreError> {
-    let running = try_join_all(clusters.iter().map(|cluster| silence::is_running(store, *cluster))).await?;
+    let running = try_join_all(clusters.iter().map(|cluster| is_running(store, *cluster))).await?;
     let silent = clusters.iter().zip(running).filter(|(_, is_running)| !is_running);
     Ok(silent.map(|(cluster, _)| *cluster).collect())
 }
@@ -131,7 +131,14 @@ async fn prepare(
         }
         Ok(())
     };
-    try_join(Silence::begin(store, cluster).await?.wait(&mut ()), verifying).await?;
+    try_join(
+        await_silence(&Silence::begin(store, cluster).await?, &mut ()),
+        verifying,
+    )
+    .await?;
+    // Again, because the lost cluster may have written until its nodes ended.
+    let mut found = found::found(store, cluster, &owner, None, now_ms, &mut ()).await?;
+    found.align(&BackupReader::open(store, cluster.0).await?).await?;
     let found = take_over(store, membership, Found { generation, ..found }, now_ms).await?;
     for warning in &found.warnings {
         tracing::warn!(event = "warning", "{warning}");

@@ -53,7 +53,10 @@ pub(super) async fn search(
         searched?;
     }
     progress.step(STEP, count, count);
-    if let Some(erased_ms) = later.erased_ms.filter(|ms| Some(*ms) > later.found.at_ms) {
+    if let Some(erased_ms) = later
+        .erased_ms
+        .filter(|ms| Some(*ms) > later.found.at_ms.or(later.found.common_ms))
+    {
         later.found.warnings.push(format!(
             "an erasure began at {}, after that time, so erased data may return. `holdfast backup deletions` lists the \
              streams; delete them again, and run `holdfast cluster erase`",

@@ -84,6 +84,14 @@ impl BackupReader {
         }))
     }
 
+    /// A reader of the same listing that ends at these entries.
+    pub(super) fn up_to(&self, ends: Vec<BackupPosition>) -> Arc<Self> {
+        Arc::new(Self {
+            ends,
+            ..Self::new(&self.store, self.cluster, self.backup_files.clone())
+        })
+    }
+
     /// A reader for an audit, which one unreadable file must not stop. It begins with the heads of the last one.
     pub(in crate::backup) fn for_audit(store: &Arc<Store>, cluster: u128, listing: Arc<Listing>, heads: Heads) -> Self {
         let reader = Self::new(store, cluster, listing.files.clone());

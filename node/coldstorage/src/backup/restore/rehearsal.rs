@@ -143,15 +143,14 @@ async fn check_objects(
     Ok(())
 }
 
-/// A job is acknowledged in the group of its subscription, and has its result in any other. The backup does not tell
-/// whether a group that ends earlier was idle, or has lost results.
+/// A job is acknowledged in the group of its subscription, and has its result in any other, which may end earlier.
 fn jobs_warning(groups: &Groups, found: &Found) -> io::Result<Option<String>> {
     let oldest_ms = found.groups.iter().map(|end| end.at_ms).min().unwrap_or_default();
     for view in groups.ids().map(|group| groups.view(group)) {
         if view.now_ms() > oldest_ms && !view.subscriptions(|rows, _| rows.subscriptions(None, 1))?.is_empty() {
             return Ok(Some(format!(
-                "unless the cluster was stopped gracefully, jobs that were acknowledged after {} may lack their results; \
-                 see docs/operations/backup.md#what-comes-back",
+                "the groups are restored to different times, so jobs that were acknowledged after {} may lack their results; \
+                 see docs/operations/backup.md#jobs-without-results",
                 timestamp(oldest_ms)
             )));
         }

@@ -1,11 +1,12 @@
 //! The parameters of a restore or a clone.
 
-use std::io;
+use std::{io, sync::Arc};
 
 use node_policy::config::Config;
 use node_raftstore::replication::Groups;
+use storage::cold::ColdStore;
 
-use super::{BackupReader, Found, RestoreError, Scratch, Target, verify};
+use super::{BackupReader, Found, Progress, RestoreError, Scratch, Target, found, verify};
 
 /// What the operator asks for.
 pub struct Request {
@@ -17,6 +18,8 @@ pub struct Request {
     pub scratch: Box<dyn Fn() -> io::Result<Scratch> + Send + Sync>,
     /// Whether a rollback continues although the backup is [incomplete](Found::is_incomplete).
     pub accepts_loss: bool,
+    /// Whether each group of the latest backup is restored to its own end, instead of all to one time.
+    pub keeps_all: bool,
 }
 
 impl Request {
@@ -27,7 +30,24 @@ impl Request {
             now_ms,
             scratch: Box::new(move || Ok(scratch())),
             accepts_loss: false,
+            keeps_all: false,
         }
+    }
+
+    /// Finds what is restored of a backup, and opens that for reading. Writes nothing.
+    pub(super) async fn open(
+        &self,
+        config: &Config,
+        cold: Arc<dyn ColdStore>,
+        target: Target,
+        progress: &mut dyn Progress,
+    ) -> Result<(Found, Arc<BackupReader>), RestoreError> {
+        let (mut found, backup) = found::open(config, cold, target, self.now_ms, progress).await?;
+        if target.at_ms.is_none() && !self.keeps_all {
+            found.align(&backup).await?;
+        }
+        let backup = backup.up_to(found.ends.clone());
+        Ok((found, backup))
     }
 
     /// Starts empty groups, which the caller shuts down.

@@ -132,7 +132,7 @@ impl BackupReader {
         }
         let (mut found, mut ends) = (Vec::new(), Vec::<BackupPosition>::new());
         for group in GroupId::all(groups) {
-            let state = self.states_from(group, at_ms).await?.first();
+            let state = self.states_at(group, at_ms).await?.first();
             let state = state.ok_or(RestoreError::IncompleteBackup { group })?;
             if ends.first().is_some_and(|first| first.generation != state.generation) {
                 return Err(RestoreError::DuringRestore { at_ms });
@@ -148,7 +148,7 @@ impl BackupReader {
         Ok((found, ends))
     }
 
-    async fn end_at(
+    pub(super) async fn end_at(
         self: &Arc<Self>,
         group: GroupId,
         state: &StoredState,
@@ -188,7 +188,7 @@ impl BackupReader {
         }
     }
 
-    /// The time at which the group's time stood still near this entry, if it did. That time never decreases, so after
+    /// The time at which the group's time stood still near this entry, if it did. That time does not decrease by itself, so after
     /// a clock step it stays at its highest value, and commit times no longer tell what preceded `at_ms`.
     pub(super) async fn clock_step_near(
         self: &Arc<Self>,
@@ -197,7 +197,7 @@ impl BackupReader {
         at_ms: u64,
         now_ms: u64,
     ) -> Result<Option<u64>, RestoreError> {
-        let Some(state) = self.states_from(group, at_ms).await?.first() else {
+        let Some(state) = self.states_at(group, at_ms).await?.first() else {
             return Ok(None);
         };
         let log = self.backup_files.chain_from(group, state, u64::MAX).log;
@@ -231,6 +231,22 @@ impl BackupReader {
         Ok(&states[self.search(group, first_parts, at_ms).await?..])
     }
 
+    /// The same for a restore, which must not stop at states from before the group's time was set back.
+    pub(super) async fn states_at(&self, group: GroupId, at_ms: u64) -> Result<&[StoredState], RestoreError> {
+        let states = self.states_from(group, at_ms).await?;
+        let time_of = async |state| or_if_damaged(self.time_of(group, state).await, u64::MAX);
+        let [first, next, ..] = states else { return Ok(states) };
+        let stop_ms = time_of(first).await?.max(time_of(next).await?);
+        if stop_ms < u64::MAX && time_of(&states[states.len() - 1]).await?.saturating_add(SKEW_MS) < stop_ms {
+            for (position, state) in states.iter().enumerate().rev() {
+                if time_of(state).await? <= at_ms {
+                    return Ok(&states[position..]);
+                }
+            }
+        }
+        Ok(states)
+    }
+
     /// A time that no entry of a state is after.
     pub(in crate::backup) async fn time_of(&self, group: GroupId, state: &StoredState) -> Result<u64, RestoreError> {
         Ok(self.section(group, &state.parts[0]).await?.at_ms)
@@ -238,7 +254,7 @@ impl BackupReader {
 
     /// Binary search for the last piece that is not after a time; 0 if there is none. Skips pieces without a readable
     /// time.
-    async fn search(&self, group: GroupId, pieces: Vec<&Piece>, at_ms: u64) -> Result<usize, RestoreError> {
+    pub(super) async fn search(&self, group: GroupId, pieces: Vec<&Piece>, at_ms: u64) -> Result<usize, RestoreError> {
         let (mut found, mut low, mut high) = (0, 1, pieces.len());
         let mut probe = usize::midpoint(low, high);
         while low < high {

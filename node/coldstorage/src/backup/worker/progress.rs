@@ -3,6 +3,8 @@
 //! A state costs an upload in proportion to all data of the group, and the log after it costs time in a restore. So a
 //! state is due once its log is comparable to it, by bytes or by requests.
 
+use node_model::stream::Op;
+
 use crate::backup::format::{Section, SectionContent, StateName};
 use crate::backup::listing::ChainSummary;
 
@@ -48,6 +50,8 @@ pub(super) struct GroupProgress {
     pub(super) renews: Option<StateName>,
     /// Whether the group is known to have a retention record.
     pub(super) has_period: bool,
+    /// The group's time in the last round.
+    time_ms: u64,
 }
 
 impl GroupProgress {
@@ -87,8 +91,12 @@ impl GroupProgress {
         self.renews = self.renews.max(state);
     }
 
-    pub(super) fn count_round(&mut self) {
+    /// Notes a round at this time of the group. Once that was set back, a state is due: a restore searches a log by its times.
+    pub(super) fn count_round(&mut self, time_ms: u64) {
         self.log_rounds += u64::from(self.log_rounds > 0);
+        if std::mem::replace(&mut self.time_ms, time_ms) > time_ms + Op::AHEAD_MS_MAX {
+            self.log_rounds = ROUNDS_MAX.1;
+        }
     }
 
     /// Whether a state is due. A smaller one than `object_bytes` counts as that large.
@@ -152,7 +160,7 @@ mod tests {
         let (mut progress, mut rounds) = (GroupProgress::continuing(1, &chain), 0);
         while !progress.wants_state(8 << 20) {
             rounds += 1;
-            progress.count_round();
+            progress.count_round(0);
             progress.add_stored(&Section {
                 group: GroupId(0),
                 holds: SectionContent::Log {

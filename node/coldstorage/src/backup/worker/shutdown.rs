@@ -19,6 +19,7 @@ use super::{BackupError, BackupWorker};
 use crate::backup::follower::is_replica;
 use crate::backup::format::FileBuilder;
 use crate::backup::listing::ChainSummary;
+use crate::backup::watermark::Watermark;
 
 /// How long the check may delay a stop, once all entries are uploaded.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -63,7 +64,14 @@ impl BackupWorker {
                 self.groups.insert(group, GroupProgress::continuing(0, &chain));
             }
         }
+        let watermark = Watermark {
+            groups: replicas.clone(),
+            is_last: true,
+            ..Watermark::now(&service)
+        };
         let is_uploaded = self.add_logs(cluster, &replicas).await?.is_empty();
+        // Whatever becomes of the rest: an earlier watermark would make a restore discard these uploads.
+        self.put_watermark(cluster, &watermark).await?;
         let checking = self.check(cluster, replicas.iter().map(|group| (*group, 0)).collect());
         if !is_uploaded {
             checking.await?;

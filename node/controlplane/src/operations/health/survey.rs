@@ -104,6 +104,8 @@ pub(super) struct ReplicaReport {
     /// The age of the group's backup, if it leads the group and has completed one since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) backup_age_ms: Option<u64>,
+    /// By how much the group's time is ahead of the cluster's.
+    pub(super) time_ahead_ms: u64,
     /// Its findings in the object store, if it leads the group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) audit: Option<Audit>,
@@ -419,6 +421,7 @@ async fn own_replica(service: &Service, group: GroupId, committed: Option<u64>, 
         hot_bytes: Some(view.tier_sizes().hot_bytes),
         incoming_bytes: status.incoming_bytes,
         backup_age_ms: backed_up_until.map(|until| until.elapsed().as_millis() as u64),
+        time_ahead_ms: groups.time_ahead_ms(group),
         audit,
         committed: confirmed.filter(|_| leader == Leader::ThisNode).map(|index| index + 1),
         relayed: match leader {

@@ -11,6 +11,7 @@ use node_membership::cluster::roster::{
     quorum::{has_quorum, tolerated_failures},
 };
 use node_model::ids::MemberId;
+use node_model::stream::Op;
 use node_policy::config::NodeRole;
 
 use super::{
@@ -47,6 +48,7 @@ pub(super) fn verdict(survey: &Survey, roster: &Roster, as_wanted: &[bool]) -> C
         let defects = defects(survey, roster, node);
         problems.extend(defects.iter().map(|defect| format!("node {number} {defect}")));
     }
+    problems.extend(standstill(survey));
     let configurations = survey
         .reports
         .iter()
@@ -232,6 +234,17 @@ fn wrong_clock(survey: &Survey, member: MemberId) -> Option<String> {
     };
     Some(format!(
         "has a clock that is {seconds}s {direction} {reference}: see docs/operations/clusters.md#clocks"
+    ))
+}
+
+/// The groups whose time waits for the clocks, as their leaders report it.
+fn standstill(survey: &Survey) -> Option<String> {
+    let ahead_ms = |group: usize| Some(survey.replica(survey.groups[group].leader?, group)?.time_ahead_ms);
+    let groups = groups_where(survey, |group| ahead_ms(group) > Some(Op::AHEAD_MS_MAX))?;
+    let seconds = (0..survey.groups.len()).filter_map(ahead_ms).max()? / 1000;
+    Some(format!(
+        "the time of {groups} is up to {seconds}s ahead of the clocks, so nothing expires there: check the clocks, and run \
+         `holdfast cluster reset-time`"
     ))
 }
 

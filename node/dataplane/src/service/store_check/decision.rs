@@ -42,9 +42,15 @@ pub(super) struct Response {
     pub(super) standing: Standing,
     /// Whether its replicas refer to objects.
     pub(super) has_objects: bool,
+    /// Whether its directory has yet to claim the store; see `custody`.
+    pub(super) lacks_claim: bool,
 }
 
 impl Response {
+    pub(super) fn can_tell(&self) -> bool {
+        self.search != Search::Unknown
+    }
+
     /// What stands in for the response of an earlier version. That claims a store without asking, so this node never needs to.
     pub(super) fn of_earlier_version(declared: DeclaredStore, holds_cluster: bool) -> Self {
         let (search, standing) = match declared {
@@ -56,7 +62,7 @@ impl Response {
         Self {
             search,
             standing,
-            has_objects: false,
+            ..Self::default()
         }
     }
 }
@@ -80,6 +86,8 @@ pub enum StoreState {
     Disputed(String),
     /// The cluster has objects, but in no store that a running member uses.
     Empty,
+    /// Its data directory is a copy, as the text explains.
+    Copy(String),
 }
 
 impl StoreState {
@@ -88,6 +96,7 @@ impl StoreState {
         let fault = match self {
             Self::Wrong(nodes) | Self::Disputed(nodes) => format!("uses another object store than {nodes}"),
             Self::Empty => "refers to objects, but its S3 bucket has no objects of this cluster".to_owned(),
+            Self::Copy(reason) => return Some(format!("must not change objects, because {reason}")),
             Self::None | Self::Verified | Self::Pending(_) => return None,
         };
         Some(format!("{fault}; correct `s3.bucket`, `s3.prefix` or `s3.endpoint`"))
@@ -210,6 +219,7 @@ mod tests {
                 _ => Standing::Empty,
             },
             has_objects: word.contains('o'),
+            lacks_claim: false,
         };
         Poll((1..).map(NodeId).zip(words.split(' ').map(response)).collect())
     }

@@ -2,8 +2,9 @@
 //!
 //! Settings cannot prove that: one store can have several names, and one name can mean several stores. So each start of a node puts a
 //! [`Mark`] into its store, and asks the members whether they find it in theirs. A copy of the store lacks the mark, too. `decision` has
-//! the rules.
+//! the rules. A copy of the node's directory uses the right store, so `custody` has further ones.
 
+mod custody;
 mod decision;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use node_policy::config::{ColdBackend, NodeRole};
 use node_raftstore::objects::{Store, StoreError};
 
 use super::leaders::Leaders;
+pub use custody::{Custody, CustodyError};
 use decision::{Poll, Response, Search, Standing};
 pub use decision::{StoreState, Unfit, named};
 
@@ -34,6 +36,9 @@ const PAUSE_VERIFIED: Duration = Duration::from_secs(10);
 /// How long the first use of a store waits for an unreachable member that may lack it. Longer than a restart takes.
 const ABSENCE_MAX: Duration = Duration::from_secs(10);
 
+/// The longest pause between two claims of a node whose replicas change.
+const RENEW_EVERY_MAX: Duration = Duration::from_secs(30);
+
 /// Most marks to remember as found.
 const FOUND_MAX: usize = 1000;
 
@@ -43,7 +48,10 @@ pub struct StoreCheck {
     membership: ClusterMembership,
     /// The S3 bucket.
     store: Option<Arc<Store>>,
+    custody: Option<tokio::sync::Mutex<Custody>>,
     known: Mutex<Known>,
+    /// Signalled when the state is set to [`StoreState::Copy`].
+    is_copy: tokio::sync::Notify,
 }
 
 struct Known {
@@ -51,6 +59,8 @@ struct Known {
     /// Whether the store has objects of the cluster. `None`: it was not listed yet.
     holds_cluster: Option<bool>,
     found: BTreeSet<Mark>,
+    /// How many entries this node had applied at its last claim. `None`: it holds none.
+    claimed_at: Option<u64>,
 }
 
 /// What one round passes to the next.
@@ -93,12 +103,18 @@ impl StoreCheck {
             state,
             holds_cluster: None,
             found: BTreeSet::new(),
+            claimed_at: None,
         };
+        let custody = store
+            .clone()
+            .map(|store| Custody::new(membership.clone(), store).into());
         Self {
             leaders,
+            custody,
             membership,
             store,
             known: Mutex::new(known),
+            is_copy: tokio::sync::Notify::new(),
         }
     }
 
@@ -110,6 +126,16 @@ impl StoreCheck {
     /// Whether this node may change the objects of its cluster, and why not.
     pub fn state(&self) -> StoreState {
         self.known().state.clone()
+    }
+
+    /// Waits until a check finds that this node's directory is a copy, and returns the explanation.
+    pub async fn found_copy(&self) -> String {
+        loop {
+            self.is_copy.notified().await;
+            if let StoreState::Copy(reason) = self.state() {
+                return reason;
+            }
+        }
     }
 
     /// Why this node cannot read cold data that other members can.
@@ -136,15 +162,76 @@ impl StoreCheck {
     /// Verifies the store again and again, until it is dropped.
     pub(crate) async fn run(self: Arc<Self>) {
         let Some(store) = &self.store else { return };
+        join(self.verify(store), self.renew_claims(store)).await;
+    }
+
+    /// Makes a claim, and notes the result.
+    async fn claim(&self, is_vouched: bool) -> Result<(), CustodyError> {
+        let Some(custody) = &self.custody else { return Ok(()) };
+        let mut custody = custody.lock().await;
+        let applied = self.applied();
+        let claimed = custody.claim(is_vouched).await;
+        if claimed.is_ok() || !custody.is_held() {
+            self.known().claimed_at = custody.is_held().then_some(applied);
+        }
+        claimed
+    }
+
+    fn applied(&self) -> u64 {
+        let groups = &self.leaders.groups;
+        groups
+            .ids()
+            .filter_map(|group| Some(groups.applied(group)?.index))
+            .sum()
+    }
+
+    /// Whether a copy that is as recent as the last claim would lack entries.
+    fn is_claim_outdated(&self) -> bool {
+        let claimed_at = self.known().claimed_at;
+        claimed_at.is_some_and(|applied| applied != self.applied())
+    }
+
+    async fn renew_claims(&self, store: &Store) {
+        let every = Some(self.leaders.config.cold.record_every).filter(|every| !every.is_zero());
+        loop {
+            rt::sleep(every.unwrap_or(RENEW_EVERY_MAX).min(RENEW_EVERY_MAX)).await;
+            if self.is_claim_outdated()
+                && let Err(error) = self.claim(false).await
+                && error.is_copy()
+            {
+                self.set_state(store, StoreState::Copy(error.to_string()));
+            }
+        }
+    }
+
+    /// Ends the use of the store by a node that stops. Its copies from before then are rejected if the store responds in time.
+    pub async fn release(&self, timeout: Duration) {
+        let Some(store) = self.store.as_ref().filter(|_| self.known().claimed_at.is_some()) else {
+            return;
+        };
+        store.set_verified(false);
+        if self.is_claim_outdated() {
+            let _claimed = rt::timeout(timeout, self.claim(false)).await;
+        }
+        if let Err(error) = self.membership.record_release().await {
+            tracing::warn!(%error, "failed to write the file `location`");
+        }
+    }
+
+    async fn verify(&self, store: &Store) {
         let mut progress = Progress::default();
         let mut pause = PAUSE_MIN;
         loop {
-            let before = self.members();
+            let (before, had_claim) = (self.members(), self.known().claimed_at.is_some());
             match self.round(store, &mut progress).await {
                 Ok(state) => self.set_state(store, state),
                 // An outage refutes nothing.
                 Err(_) if !matches!(self.state(), StoreState::Pending(_)) => {}
                 Err(error) => self.set_state(store, StoreState::Pending(error.to_string())),
+            }
+            if had_claim != self.known().claimed_at.is_some() {
+                // The other members are claiming, too.
+                pause = PAUSE_MIN;
             }
             let until = Instant::now() + if store.is_verified() { PAUSE_VERIFIED } else { pause };
             pause = (pause * 2).min(PAUSE_MAX);
@@ -169,6 +256,10 @@ impl StoreCheck {
 
     fn set_state(&self, store: &Store, state: StoreState) {
         let mut known = self.known();
+        store.set_verified(state == StoreState::Verified && known.claimed_at.is_some());
+        if matches!(state, StoreState::Copy(_)) {
+            self.is_copy.notify_one();
+        }
         if known.state == state {
             return;
         }
@@ -180,11 +271,10 @@ impl StoreCheck {
             (StoreState::Verified, _) => tracing::info!(event = "object_store_verified", "object store verified"),
             _ => tracing::debug!(?state, "the object store is not verified yet"),
         }
-        store.set_verified(state == StoreState::Verified);
         known.state = state;
     }
 
-    async fn round(&self, store: &Store, progress: &mut Progress) -> Result<StoreState, StoreError> {
+    async fn round(&self, store: &Store, progress: &mut Progress) -> Result<StoreState, CustodyError> {
         let (cluster, mark) = (self.membership.status().cluster, self.membership.mark());
         let others = self.membership.store_users();
         let may_join = cluster.is_none() && self.leaders.config.cluster.is_some();
@@ -210,21 +300,43 @@ impl StoreCheck {
         let needed = others.iter().filter(|(_, store)| !store.is_bucket());
         let has_responded = |member: &MemberId| responses.contains_key(member);
         let awaited = progress.awaited(needed.map(|(member, _)| *member), has_responded, Instant::now());
-        let can_tell = responses.iter().filter(|(_, it)| it.search != Search::Unknown);
+        let can_tell = responses.iter().filter(|(_, it)| it.can_tell());
         let can_tell = can_tell.map(|(member, _)| *member).collect();
-        let groups = &self.leaders.groups;
-        let is_quorum = others.is_empty()
-            || groups
-                .ids()
-                .any(|group| has_quorum(&groups.voter_sets(group), &can_tell));
+        let (groups, own) = (&self.leaders.groups, self.membership.member_id());
+        let is_quorum = |members| {
+            let mut ids = groups.ids();
+            others.is_empty() || ids.any(|group| has_quorum(&groups.voter_sets(group), members))
+        };
+        let has_store = |it: &Response| it.search == Search::Found && it.standing == Standing::Verified;
+        let is_vouched = responses.iter().any(|(member, it)| *member != own && has_store(it));
+        let claimants = custody::claimants(&responses, own);
 
         let poll = poll_of(responses);
-        let state = poll.own_state(is_quorum, awaited);
-        if state == StoreState::Verified && poll.standing() == Standing::Empty {
+        let state = poll.own_state(is_quorum(&can_tell), awaited);
+        if state != StoreState::Verified || store.is_verified() {
+            return Ok(state);
+        }
+        if poll.standing() == Standing::Empty {
             store.claim_ownership(Instant::now() + store.options.patience).await?;
             self.known().holds_cluster = Some(true);
         }
-        Ok(state)
+        let was_verified = self.state() == StoreState::Verified;
+        let is_claimed = self.known().claimed_at.is_some();
+        if !is_claimed && !is_vouched && self.state().fault().is_none() {
+            let waiting = "checking that no copy of the data directory uses the S3 bucket";
+            self.set_state(store, StoreState::Pending(waiting.into()));
+        }
+        // A verified node gets here if the store has shown it a later claim.
+        if was_verified || !is_claimed {
+            match self.claim(is_vouched).await {
+                Err(error) if error.is_copy() => return Ok(StoreState::Copy(error.to_string())),
+                claimed => claimed?,
+            }
+        }
+        Ok(match was_verified || is_vouched || is_quorum(&claimants) {
+            true => StoreState::Verified,
+            false => StoreState::Pending("too few members have claimed the S3 bucket".into()),
+        })
     }
 
     /// The responses of the other members that may hold replicas and are running.
@@ -261,6 +373,7 @@ impl StoreCheck {
             search,
             standing,
             has_objects,
+            lacks_claim: known.claimed_at.is_none(),
         }
     }
 

@@ -240,11 +240,7 @@ fn before_opening(
 }
 
 fn with_corrupt_data(identity: &Identity, has_quarantine: bool, responses: &Responses) -> Step {
-    if identity
-        .bootstrap
-        .as_ref()
-        .is_none_or(|record| record.members.len() < 2)
-    {
+    if !identity.has_peers() {
         return Step::Keep(Denied::NoPeers);
     }
     match &responses.quorum {

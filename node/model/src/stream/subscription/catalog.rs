@@ -45,6 +45,17 @@ pub enum Timer {
     Retry,
 }
 
+impl Timer {
+    /// For how many milliseconds such a timer is set at most.
+    #[must_use]
+    pub fn longest_ms(self) -> u64 {
+        match self {
+            Self::Wake | Self::Lease(_) => *super::limits::LEASE_TTL_MS.end(),
+            Self::Retry => super::limits::DELAY_MS_MAX,
+        }
+    }
+}
+
 /// Whether a row enters or leaves the catalog.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {
@@ -104,7 +115,7 @@ impl SubscriptionCatalog {
     }
 
     /// All timers, by their time.
-    pub fn timers(&self) -> impl Iterator<Item = (u64, &SubscriptionId, Timer)> {
+    pub fn timers(&self) -> impl DoubleEndedIterator<Item = (u64, &SubscriptionId, Timer)> {
         self.timers.iter().map(|(due_ms, id, timer)| (*due_ms, id, *timer))
     }
 

@@ -1,6 +1,6 @@
 //! The time with which a leader stamps commands: its wall clock, checked against the clocks of the other nodes.
 //!
-//! A group's time never decreases, so a single stamp from the future expires streams for good. A transfer of leadership
+//! A group's time does not decrease by itself, so a single stamp from the future expires streams for good. A transfer of leadership
 //! comes too late for that, and a node with a wrong clock must win an election if only it has the longest log. So the
 //! stamp itself is checked:
 //!

@@ -21,6 +21,7 @@ const TOP_LEVEL: &[&str] = &[
     "index",
     "index.corrupt",
     "journal",
+    "location",
     "lost+found",
     "revocations",
     "starts",

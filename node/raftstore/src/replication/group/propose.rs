@@ -9,7 +9,7 @@ use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::ClientWriteResult;
 use tokio::sync::oneshot;
 
-use super::Group;
+use super::{Group, PROPOSALS};
 use crate::replication::adapter::types::{Envelope, ProposalResponder, Types};
 
 /// Why a proposal has no outcome.
@@ -110,6 +110,12 @@ impl Group {
         }
         if takes_space && self.machine.journal.refuses_append() {
             return Err(ProposeError::DiskFull);
+        }
+        let rewinds = command.op == Op::RewindTime;
+        if rewinds && self.stamped_ms.load(Ordering::Acquire) > now_ms.saturating_add(Op::AHEAD_MS_MAX) {
+            self.stamped_ms.store(now_ms, Ordering::Release);
+            // A command that was stamped before must not follow this one, or it would advance the time again.
+            drop(Box::pin(self.proposals.acquire_many(PROPOSALS.get() as u32)).await);
         }
         let overloaded = |_| ProposeError::Overloaded;
         let proposal = self.proposals.clone().try_acquire_owned().map_err(overloaded)?;

@@ -5,7 +5,7 @@
 //! meanwhile stays.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -74,6 +74,14 @@ impl Expiry<'_> {
     /// Proposes what is due, as long as this node leads the group and gets outcomes.
     async fn round(&self) -> io::Result<()> {
         let (group, clock) = (&self.group, self.clock);
+        if group.leader() != Leader::ThisNode {
+            // Its stamps are committed or void by its next term, and another leader may set the time back meanwhile.
+            group.stamped_ms.store(0, Ordering::Release);
+            return Ok(());
+        }
+        if group.machine.has_timers_to_rewind.swap(false, Ordering::Relaxed) && !self.rewind_timers().await? {
+            group.machine.has_timers_to_rewind.store(true, Ordering::Relaxed);
+        }
         let mut after = None;
         while group.leader() == Leader::ThisNode {
             let now_ms = group.now_ms(clock.estimate_ms());
@@ -91,6 +99,27 @@ impl Expiry<'_> {
             rt::sleep(PAUSE).await;
         }
         Ok(())
+    }
+
+    /// Lets the timers of streams that were used before the group's time was set back count from now. Returns whether all do.
+    async fn rewind_timers(&self) -> io::Result<bool> {
+        let (machine, mut after) = (&self.group.machine, None);
+        loop {
+            let now_ms = self.group.now_ms(self.clock.estimate_ms());
+            let timed = machine.due_streams(after.as_ref(), u64::MAX - 1, AT_ONCE.get())?;
+            let mut proposals = Vec::new();
+            for (_, stream) in &timed {
+                let row = machine.row(&mut machine.state(), stream)?;
+                let is_ahead = row.is_some_and(|row| row.has_timer_after(now_ms));
+                proposals.extend(is_ahead.then(|| self.propose(stream, Op::RewindTimers)));
+            }
+            let all_done = join_all(proposals).await.into_iter().all(|done| done);
+            if timed.len() < AT_ONCE.get() || !all_done {
+                return Ok(all_done);
+            }
+            after = timed.into_iter().last().map(|(key, _)| key);
+            rt::sleep(PAUSE).await;
+        }
     }
 
     /// Proposes what is due in a stream. Returns whether there was an outcome.

@@ -150,9 +150,9 @@ impl Repairer {
         if !damaged_objects(machine).is_empty() {
             let with_head = suspect.iter().filter(|(_, range)| range.start == 0);
             let with_head: Vec<ObjectId> = with_head.map(|(object, _)| *object).collect();
-            let unusable = self.verify_heads(store, machine, &with_head, Pace::Unlimited).await?;
+            let missing = self.verify_heads(store, machine, &with_head, Pace::Unlimited).await?;
             let check = |run: &StoredRun| match suspect.get(&run.location.object) {
-                _ if unusable.contains(&run.location.object) => Check::Affected,
+                _ if missing.contains(&run.location.object) => Check::Affected,
                 Some(range) if range.contains(&run.location.offset) => Check::Read,
                 _ => Check::Skip,
             };

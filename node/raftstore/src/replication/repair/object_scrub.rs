@@ -39,7 +39,7 @@ const AFFECTED_MAX: usize = 1 << 16;
 pub(super) enum Check {
     Skip,
     Read,
-    /// Its object is known to be unusable.
+    /// Its object is missing.
     Affected,
 }
 
@@ -100,7 +100,7 @@ impl Repairer {
         Ok(bytes)
     }
 
-    /// Returns those of the objects that are missing, or whose head is corrupt. Compaction and erasure need the head.
+    /// Reads the heads of objects, and returns those that are missing. Compaction and erasure need the head, but reads of runs do not.
     pub(super) async fn verify_heads(
         &self,
         store: &Arc<Store>,
@@ -110,20 +110,19 @@ impl Repairer {
     ) -> io::Result<BTreeSet<ObjectId>> {
         let cluster = store.cluster().ok_or(ColdReadError::NoCluster);
         let cluster = cluster.map_err(io::Error::other)?;
-        let mut unusable = BTreeSet::new();
+        let mut missing = BTreeSet::new();
         for step in objects.chunks(width(store)) {
             let step = referenced(machine, step, |object| *object);
             let keys = step.iter().map(|object| key_of(cluster, machine.group, *object));
             let keys: Vec<Arc<str>> = keys.map(Arc::from).collect();
             let reads: Vec<_> = keys.iter().map(|key| store.directory(key)).collect();
             for (object, head) in step.into_iter().zip(pace.step(join_all(reads)).await) {
-                if is_damaged(store, head)? {
-                    unusable.insert(object);
-                }
+                missing.extend(matches!(head, Err(ColdReadError::Missing { .. })).then_some(object));
+                is_damaged(store, head)?;
             }
             pace.pause_after(HEAD_BYTES * keys.len() as u64, &self.duties).await;
         }
-        Ok(unusable)
+        Ok(missing)
     }
 
     /// One pass over the cold chunks of a group.

@@ -97,7 +97,7 @@ pub struct Salvaged {
     pub losses: Vec<Loss>,
     /// Whether a start would fail on the corrupt records of the journal, even one that accepts corrupt stream data.
     pub prevents_start: bool,
-    /// Whether the journal has all its records.
+    /// Whether the journal has all its records, and a start accepts it.
     is_journal_intact: bool,
     /// The groups that may lack more than their latest writes.
     incomplete: BTreeSet<GroupId>,

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use net::rt::Quantum;
@@ -52,7 +53,7 @@ impl StateMachine {
                     "cannot apply entry {id}: expected index {expected}"
                 )));
             }
-            let before_ms = state.position.last_now_ms;
+            let mut before_ms = state.position.last_now_ms;
             has_only_appends &= matches!(entry.payload, Payload::Normal(_));
             let (outcome, tag) = match &entry.payload {
                 Payload::Blank => (None, 0),
@@ -72,6 +73,9 @@ impl StateMachine {
                     ) {
                         // These read rows that entries of this very batch may have changed.
                         changed.extend(self.write(state, std::mem::replace(&mut changes, Changes::new(rows)))?);
+                    }
+                    if command.op == Op::RewindTime {
+                        before_ms = before_ms.min(command.now_ms);
                     }
                     let outcome = self.apply_command(state, &mut changes, id, command)?;
                     let command = crc32c::crc32c_append(crc32c::crc32c(&envelope.meta), &envelope.body);
@@ -165,6 +169,14 @@ impl StateMachine {
                 let history = History::started(state.history(), state.position.last_now_ms, *restores);
                 changes.batch.put(changes.rows.history_key(), history.encode());
                 state.resident.history = Some(history);
+                return Ok(Outcome::APPLIED);
+            }
+            Op::RewindTime => {
+                if state.position.last_now_ms > command.now_ms.saturating_add(Op::AHEAD_MS_MAX) {
+                    state.position.last_now_ms = command.now_ms;
+                }
+                // Also otherwise, so that a repeated request completes the work of a leader that has failed.
+                self.has_timers_to_rewind.store(true, Ordering::Relaxed);
                 return Ok(Outcome::APPLIED);
             }
             Op::Subscription(op) => return changes.apply_to_subscriptions(state, id.index, op),

@@ -108,6 +108,8 @@ pub(crate) struct StateMachine {
     pub(crate) release_mark: ReleaseMark,
     /// Whether a row with an [unrecorded snapshot](StreamRow::has_unrecorded_snapshot) was read since the start.
     pub(crate) has_unrecorded_snapshots: AtomicBool,
+    /// Whether the group's time was set back, and this replica has not checked the timers of its streams since.
+    pub(crate) has_timers_to_rewind: AtomicBool,
     /// Bytes of streams in the journal.
     hot_bytes: Arc<AtomicU64>,
     pub(crate) limits: Limits,
@@ -228,6 +230,7 @@ impl StateMachine {
             maintenance_due,
             applied_next: AtomicU64::new(state.applied_next()),
             has_unrecorded_snapshots: AtomicBool::new(false),
+            has_timers_to_rewind: AtomicBool::new(false),
             hot_bytes: state.segments.hot_bytes.clone(),
             limits,
             copying: tokio::sync::Mutex::default(),

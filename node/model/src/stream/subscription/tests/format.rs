@@ -392,6 +392,19 @@ fn the_commands_of_restores_and_transfers_keep_their_format() {
 
 /// Golden, as above.
 #[test]
+fn rewinds_keep_their_format() {
+    let found = [Op::RewindTime, Op::RewindTimers].map(|op| {
+        let command = Command::new(StreamName::from_parts("b", "s"), op, Bytes::new());
+        let (meta, body) = command.encode();
+        assert_eq!(Command::decode(&meta, body), Ok(command));
+        hex(&meta)
+    });
+    let golden = ["17", "18"].map(|op| format!("0d0000000001620173{op}00000000000000"));
+    assert_eq!(found, golden);
+}
+
+/// Golden, as above.
+#[test]
 fn a_provisional_result_keeps_its_format() {
     let (mut cluster, WakeView { claims, .. }) = busy();
     let stream = name("e/1");

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use net::rt::{self, Instant};
 use node_membership::identity::UniqueId;
-use node_raftstore::objects::{HEARTBEATS_MISSED, Store, StoreError};
 
-use super::{Progress, RestoreError};
+use super::{HEARTBEATS_MISSED, Store, StoreError};
 
 /// The longest pause between two checks for a heartbeat.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -16,20 +15,20 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const HEARTBEATS_SEEN: u32 = 2;
 
 /// Whether a cluster evidently runs. The age of a stored heartbeat is no evidence, because clocks may be wrong.
-pub(super) async fn is_running(store: &Store, cluster: UniqueId) -> Result<bool, StoreError> {
+pub async fn is_running(store: &Store, cluster: UniqueId) -> Result<bool, StoreError> {
     for _ in 0..HEARTBEATS_SEEN {
         let silence = Silence::begin(store, cluster).await?;
-        if silence.next_heartbeat(&mut ()).await?.is_none() {
+        if silence.next_heartbeat(|_, _| {}).await?.is_none() {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// A wait that has begun. Whatever is done before [`Silence::wait`] counts towards it.
+/// A wait that has begun. Whatever is done before [`Silence::next_heartbeat`] counts towards it.
 pub struct Silence<'a> {
     store: &'a Store,
-    cluster: UniqueId,
+    pub cluster: UniqueId,
     known: Vec<String>,
     began: Instant,
     duration: Duration,
@@ -50,25 +49,13 @@ impl<'a> Silence<'a> {
         })
     }
 
-    /// Fails if there was a heartbeat since the beginning.
-    pub async fn wait(&self, progress: &mut dyn Progress) -> Result<(), RestoreError> {
-        let cluster = self.cluster;
-        match self.next_heartbeat(progress).await? {
-            Some(heartbeat) => Err(RestoreError::StillRunning { cluster, heartbeat }),
-            None => Ok(()),
-        }
-    }
-
-    /// The name of a heartbeat since the beginning, or `None` if the wait ends without one.
-    async fn next_heartbeat(&self, progress: &mut dyn Progress) -> Result<Option<String>, StoreError> {
+    /// The name of a heartbeat since the beginning, or `None` if the wait ends without one. `progress` gets the seconds that have
+    /// passed, and those of the whole wait.
+    pub async fn next_heartbeat(&self, mut progress: impl FnMut(u64, u64)) -> Result<Option<String>, StoreError> {
         let (cluster, duration) = (self.cluster, self.duration);
         loop {
             let waited = self.began.elapsed().min(duration);
-            progress.step(
-                "checking for heartbeats of a running cluster",
-                waited.as_secs(),
-                duration.as_secs(),
-            );
+            progress(waited.as_secs(), duration.as_secs());
             // Any new one, not only the last: an earlier cluster may have left one behind that sorts after all others.
             let heartbeats = self.store.heartbeats(cluster.0).await?;
             let new = heartbeats.and_then(|(names, _)| names.into_iter().find(|name| !self.known.contains(name)));
