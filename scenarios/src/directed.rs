@@ -408,11 +408,21 @@ impl TestCluster {
     /// # Panics
     /// When one of these steps fails.
     pub async fn lose_all_and_restore(&self) {
-        let cluster = &self.cluster;
         // The backup is checked only once the invariants have observed the cluster.
         self.pass_ms(3000).await;
         self.until_none(60, |cluster| cluster.backup_gap(&cluster.highest_applied()))
             .await;
+        self.pass_ms(sim::cluster::operator::restore::WATERMARK_DELAY.as_millis() as u64)
+            .await;
+        self.lose_all_at_once_and_restore().await;
+    }
+
+    /// The same, whatever the backup has now.
+    ///
+    /// # Panics
+    /// When one of these steps fails.
+    pub async fn lose_all_at_once_and_restore(&self) {
+        let cluster = &self.cluster;
         cluster.lose_all();
         cluster.prepare_restore().await.expect("the backup is complete");
         cluster.restart_restored().await;

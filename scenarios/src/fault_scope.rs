@@ -138,6 +138,10 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::RestartEmpty
         | Fault::ForceRecovery(_)
         | Fault::RecoverDamaged(_)
+        | Fault::RecoverNeedlessly(_)
+        | Fault::LoseSmallFile(_)
+        | Fault::StartCopy
+        | Fault::UnpackDirectory
         | Fault::Misconfigure(_)
         | Fault::ChangeTimeouts(_)
         | Fault::OtherStore(_)

@@ -55,6 +55,20 @@ describe("history", TOGETHER, () => {
     await collect(holdfast.history(stream, { from: after.position })).ended;
   });
 
+  it("has the part of an incomplete stream, which read() rejects unless it is a timer", async () => {
+    const endings = [
+      ["failed", "application/json", "[1]", false], ["abandoned", "text/plain", "Do not", false], ["abandoned", "application/json", "[1,2]", false],
+      ["abandoned", "application/json", "[1]", true], ["cancelled", "text/plain", "Do not", true],
+    ];
+    for (const [at, [reason, type, body, isWhole]] of endings.entries()) {
+      const [name, headers] = [`history/ended-${at}`, { "content-type": type, "stream-closed": "true", "stream-close-reason": reason }];
+      await fetch(`${urls[0]}/v1/stream/${name}`, { method: "PUT", headers, body });
+      assert.notEqual((await first(holdfast.history(name))).messages.length, 0);
+      if (isWhole) assert.equal((await holdfast.read(name)).length, 1);
+      else await assert.rejects(holdfast.read(name), { code: "response_incomplete" });
+    }
+  });
+
   it("starts at the tail or at a time", async (test) => {
     await create("history/start", [1]);
     const since = new Date(Date.parse((await first(holdfast.history("history/start"))).messages[0].time) + 1);

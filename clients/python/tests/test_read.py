@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from support import compact, live_readers, take, until
 
-from holdfast import AsyncHoldfast, Holdfast, HoldfastError, InvalidRequest, NotFound
+from holdfast import AsyncHoldfast, Conflict, Holdfast, HoldfastError, InvalidRequest, NotFound
 from holdfast._wire import EventParser
 
 
@@ -62,6 +62,27 @@ def test_read_returns_no_more_than_the_last_messages_of_a_growing_stream(proxy, 
     proxy.script(as_if_one_was_appended_after_the_start, when=lambda request: request.is_follow)
     assert proxied.stream(stream.name).read(last=2) == [1, 2]
     assert any("tail=3" in request.path for request in proxy.requests)
+
+
+@pytest.mark.parametrize(
+    ("reason", "content_type", "body", "is_whole"),
+    [
+        ("failed", "application/json", "[1]", False),
+        ("abandoned", "text/plain", "Do not", False),
+        ("abandoned", "application/json", "[1,2]", False),
+        ("abandoned", "application/json", "[1]", True),
+        ("cancelled", "text/plain", "Do not", True),
+    ],
+)
+def test_read_of_an_incomplete_stream_fails_unless_it_is_a_timer(holdfast_server, reason, content_type, body, is_whole):
+    client = Holdfast(holdfast_server.url)
+    headers = {"Content-Type": content_type, "Stream-Closed": "true", "Stream-Close-Reason": reason}
+    client.request("PUT", "/v1/stream/ended", headers=headers, body=body)
+    if is_whole:
+        assert len(client.read("ended")) == 1
+    else:
+        with pytest.raises(Conflict, match="response_incomplete"):
+            client.stream("ended").read()
 
 
 def test_snapshot_that_is_replaced_while_it_loads(proxy, proxied, url, stream):

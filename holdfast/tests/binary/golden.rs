@@ -191,6 +191,7 @@ const WITH_TTL: &str = "PUT /v1/stream/renewed content-type:text/plain stream-tt
 const WRITES: &[&str] = &[
     "PUT /v1/stream/text content-type:text/plain = hello ",
     "POST /v1/stream/text content-type:text/plain = world",
+    "POST /cluster/reset-time",
     "PUT /v1/stream/closed content-type:application/octet-stream = the ",
     "POST /v1/stream/closed content-type:application/octet-stream stream-closed:true = end",
     "PUT /v1/stream/json content-type:application/json = [1,{\"a\":2}]",
@@ -386,7 +387,8 @@ fn copy(from: &Path, to: &Path) {
         let (from, to) = (entry.path(), to.join(entry.file_name()));
         if from.is_dir() {
             copy(&from, &to);
-        } else {
+        } else if !from.ends_with("location") {
+            // With that file, the node would notice the copy, and change its incarnations.
             fs::copy(&from, &to).expect("a copy");
         }
     }

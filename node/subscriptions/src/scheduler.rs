@@ -116,7 +116,12 @@ impl Subscriptions {
             let log_format = self.membership.log_format();
             let (due, next_ms) = view.subscription_catalog(|catalog| {
                 let timers = is_frozen.then(|| timer_jobs(catalog, now_ms)).into_iter().flatten();
-                let timers = timers.chain((!is_frozen).then(|| rewound_timer_jobs(catalog, now_ms)).into_iter().flatten());
+                let timers = timers.chain(
+                    (!is_frozen)
+                        .then(|| rewound_timer_jobs(catalog, now_ms))
+                        .into_iter()
+                        .flatten(),
+                );
                 let due = due_jobs(catalog, now_ms, log_format).chain(timers);
                 let due = due.filter(|job| !jobs.is_running(job));
                 (

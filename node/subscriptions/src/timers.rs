@@ -14,7 +14,8 @@ impl Subscriptions {
         let Some(running @ (timer_index, due_ms)) = self.timer(&id, timer)? else {
             return Ok(());
         };
-        let end = Instant::now() + Duration::from_millis(due_ms.saturating_sub(self.now_ms(&id)).min(timer.longest_ms()));
+        let end =
+            Instant::now() + Duration::from_millis(due_ms.saturating_sub(self.now_ms(&id)).min(timer.longest_ms()));
         while Instant::now() < end {
             rt::sleep_until(end.min(Instant::now() + CHECK_EVERY)).await;
             if self.timer(&id, timer)? != Some(running) {

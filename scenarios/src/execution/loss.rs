@@ -96,7 +96,13 @@ impl Execution {
         if self.cluster.restore_while_running().await.is_ok() {
             return self.fail(ONE_OWNER, "a restore succeeded while the cluster was running");
         }
-        if !self.leaves_nothing_behind().await || !self.lose_and_restore(None).await {
+        if !self.leaves_nothing_behind().await {
+            return false;
+        }
+        self.cluster
+            .sleep(sim::cluster::operator::restore::WATERMARK_DELAY)
+            .await;
+        if !self.lose_and_restore(None).await {
             return false;
         }
         // The replicas may have converged before the new nodes have settled, and no request may fail now.

@@ -2,6 +2,7 @@
 #![cfg(feature = "sim")]
 
 mod commit_delay;
+mod common_time;
 mod corpus;
 mod crash_points;
 mod damage;
@@ -21,6 +22,7 @@ mod key_rotation;
 mod members;
 mod rare_rows;
 mod request_costs;
+mod reset_time;
 mod restart;
 mod revocations;
 mod shapes;

@@ -92,6 +92,8 @@ pub struct Faults {
     pub fail_write_chance: f64,
     /// How likely a read fails, 0 to 1.
     pub fail_read_chance: f64,
+    /// These of the next reads, counted from 0, fail as on a bad sector.
+    pub failing_reads: Range<u32>,
     /// How likely a read of written data returns it with one bit flipped, 0 to 1. The stored data stays intact.
     pub flip_chance: f64,
     /// The next read of written data returns it with one bit flipped.

@@ -121,7 +121,9 @@ impl State {
             );
             return Err(io::Error::other("the disk could not read"));
         }
-        if self.bad_pages_in(inode, &range).next().is_some() {
+        let failing = self.faults.failing_reads.clone();
+        self.faults.failing_reads = failing.start.saturating_sub(1)..failing.end.saturating_sub(1);
+        if failing.contains(&0) || self.bad_pages_in(inode, &range).next().is_some() {
             return Err(storage::error::media_error("the disk could not read a sector"));
         }
         self.bytes_read = self.bytes_read.saturating_add(range.end - range.start);

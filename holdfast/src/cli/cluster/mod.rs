@@ -313,7 +313,10 @@ fn size(bytes: u64) -> String {
 
 async fn reset_time(server: &Server, confirm: ConfirmArgs, io: &mut IoStreams) -> Result<(), Failure> {
     let plan = node_transfer::Plan {
-        summary: format!("set the time of the groups at {} back to that of its clocks", server.url),
+        summary: format!(
+            "set the time of the groups at {} back to that of its clocks",
+            server.url
+        ),
         steps: vec!["if the clocks are behind, streams expire early once they are corrected".into()],
     };
     if !confirm.approve_as(server.json, &plan, io)? {
@@ -321,7 +324,9 @@ async fn reset_time(server: &Server, confirm: ConfirmArgs, io: &mut IoStreams) -
     }
     let target = url(server, "reset-time")?;
     let response = retry::call(server, || Request::post(&target), io).await;
-    let body = response.map_err(|failure| failure.of_new_route("reset-time"))?.into_body();
+    let body = response
+        .map_err(|failure| failure.of_new_route("reset-time"))?
+        .into_body();
     match server.json {
         true => print_json(&body, io),
         false => io.print(parse::<node::admin_api::Acknowledged>(&body)?.status),

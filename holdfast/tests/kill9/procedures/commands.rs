@@ -40,7 +40,11 @@ const COMMANDS: &[(&str, &str, i32)] = &[
     ("bucket create", "shelf --retention-bytes 1 URL", 1),
     ("bucket update", "shelf --retention-bytes 1 URL", 0),
     ("bucket delete", "shelf URL", 1),
-    ("subscription create", "jobs --stream named/one --wake-stream named/wakes --start earliest URL", 0),
+    (
+        "subscription create",
+        "jobs --stream named/one --wake-stream named/wakes --start earliest URL",
+        0,
+    ),
     ("subscription list", "URL", 0),
     ("subscription show", "jobs URL", 0),
     ("subscription status", "jobs URL", 0),
@@ -115,12 +119,19 @@ async fn commands_below(words: &str) -> Vec<String> {
         let is_first = |heading| part.starts_with(heading);
         ["Commands:", "Use:", "Operate:", "Repair:"].into_iter().any(is_first)
     });
-    let names = lists.flat_map(|list| list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()));
+    let names = lists.flat_map(|list| {
+        list.lines()
+            .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
+    });
     let mut found = Vec::new();
     for name in names.filter(|name| !["", "help"].contains(name)) {
         found.extend(Box::pin(commands_below(format!("{words} {name}").trim())).await);
     }
-    if found.is_empty() { vec![words.to_owned()] } else { found }
+    if found.is_empty() {
+        vec![words.to_owned()]
+    } else {
+        found
+    }
 }
 
 /// Runs commands, and returns those whose exit code is not the expected one.
@@ -149,7 +160,10 @@ async fn run_all(cluster: &Cluster, commands: &[(&str, &str, i32)]) -> Vec<Strin
         }
         let finished = holdfast(&words).await;
         if finished.code != Some(*code) {
-            unexpected.push(format!("{command} {arguments}: {:?} {:.300}", finished.code, finished.stderr));
+            unexpected.push(format!(
+                "{command} {arguments}: {:?} {:.300}",
+                finished.code, finished.stderr
+            ));
         }
     }
     unexpected
@@ -167,7 +181,14 @@ fn no_command_loses_anything_unnamed_without_a_terminal() {
         cluster[1].start_ready();
         let mut dataset = Dataset::aged(&cluster).await;
         for name in ["", "/one", "/two", "/aged-0"] {
-            write(&cluster[1], "PUT", &format!("/named{name}"), &[], if name.is_empty() { "" } else { "other" }).await;
+            write(
+                &cluster[1],
+                "PUT",
+                &format!("/named{name}"),
+                &[],
+                if name.is_empty() { "" } else { "other" },
+            )
+            .await;
         }
         fs::create_dir(cluster.path("own")).unwrap();
         fs::write(cluster.path("own/notes"), "the only copy").unwrap();

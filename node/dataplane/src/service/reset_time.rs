@@ -25,7 +25,10 @@ impl Service {
     pub async fn reset_time(&self, deadline: Instant) -> Result<(), ResetTimeError> {
         log_format::wait_for(&self.membership, LOG_FORMAT_REWIND).await?;
         let command = Command::new(Tiered::placeholder_stream(), Op::RewindTime, Bytes::new());
-        let rewind = |group| self.writer.write_to(group, command.clone(), WriteRouting::Forward, deadline);
+        let rewind = |group| {
+            self.writer
+                .write_to(group, command.clone(), WriteRouting::Forward, deadline)
+        };
         try_join_all(self.groups.ids().map(rewind)).await?;
         Ok(())
     }

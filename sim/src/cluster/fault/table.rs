@@ -13,10 +13,10 @@ use super::{Property, Target};
 use crate::cluster::Cluster;
 use crate::cluster::load::{greedy, overload};
 use crate::cluster::operator::procedures::{
-    admin_drill, availability, configuration, corrupt_index, corrupt_object, empty_nodes, impairment, impeded_join,
-    inspection, lost_rules, membership, mistakes, neighbour, older_copy, other_store, outage, quarantine, readiness,
-    recovery, redeployment, second_history, self_repair, slow_network, stalled_duties, strangers, tiering, timeouts,
-    vanished_objects,
+    admin_drill, availability, configuration, copied_directory, corrupt_index, corrupt_object, empty_nodes, impairment,
+    impeded_join, inspection, lost_rules, membership, mistakes, needless_recovery, neighbour, older_copy, other_store,
+    outage, quarantine, readiness, recovery, redeployment, second_history, self_repair, slow_network, stalled_duties,
+    strangers, tiering, timeouts, vanished_objects,
 };
 use crate::cluster::operator::{admin_http, moves, operations};
 use crate::cluster::store_access::Denied;
@@ -492,6 +492,22 @@ faults! { |cluster|
     /// The same, but the journal of this node, which may be the only one, has lost its end. The recovery rebuilds it.
     RecoverDamaged(target: Target) = "recover-damaged", healed by NOTHING, Procedure
         => cluster.operator().queue("recover a damaged node", |it| recovery::recover(it, target.clone(), true));
+
+    /// All nodes stop, and this one is recovered although nothing is lost, also from a disk with passing read errors.
+    RecoverNeedlessly(target: Target) = "recover-needlessly", healed by NOTHING, Procedure
+        => cluster.operator().queue("recover needlessly", |it| needless_recovery::recover_needlessly(it, target.clone()));
+
+    /// A member loses the file `identity` or `starts`, and must be rebuilt without an operator.
+    LoseSmallFile(target: Target) = "lose-small-file", healed by NOTHING, Procedure
+        => cluster.operator().queue("lose a small file", |it| membership::lose_small_file(it, target.clone()));
+
+    /// A copy of the directory of a single node is started with its S3 bucket, and must exit.
+    StartCopy = "start-copy", healed by NOTHING, Procedure
+        => cluster.operator().queue("start a copy", copied_directory::start_copy);
+
+    /// The directory of a single node is archived and unpacked, and its readers must notice.
+    UnpackDirectory = "unpack-directory", healed by NOTHING, Procedure
+        => cluster.operator().queue("unpack a directory", recovery::unpack_directory);
 
     /// A node is started with a wrong configuration; it must exit without changing its files.
     Misconfigure(target: Target) = "misconfigure", healed by NOTHING, Procedure

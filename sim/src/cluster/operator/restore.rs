@@ -20,6 +20,9 @@ use crate::events::EventSink;
 /// How often the first node is prepared.
 const TRIES: u32 = 20;
 
+/// How long the leaders of idle groups may take to learn of another group's backup, and to mark theirs as equally recent.
+pub const WATERMARK_DELAY: Duration = Duration::from_secs(5);
+
 /// Loses every node with its disk, at once. The new machines have the present version.
 pub fn lose_all(cluster: &Cluster) {
     for machine in cluster.machines() {

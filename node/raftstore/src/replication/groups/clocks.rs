@@ -19,7 +19,9 @@ impl Groups {
     /// By how many milliseconds the time of this node's replica of a group is ahead of the cluster's time.
     #[must_use]
     pub fn time_ahead_ms(&self, group: GroupId) -> u64 {
-        self.view(group).now_ms().saturating_sub(self.shared.clock.estimate_ms())
+        self.view(group)
+            .now_ms()
+            .saturating_sub(self.shared.clock.estimate_ms())
     }
 
     /// The time of a linearizable read of a group that this node leads. It is checked like a stamp.

@@ -131,7 +131,19 @@ pub(crate) async fn rebuild_node(operator: Operator, target: Target) -> Outcome 
     await_rebuild(&operator, id).await
 }
 
-/// The same with a page of the journal that the disk cannot read until all of it is written.
+/// A member loses the file `identity` or `starts`, and is rebuilt without an operator.
+pub(crate) async fn lose_small_file(operator: Operator, target: Target) -> Outcome {
+    operator.require_redundancy()?;
+    let id = operator.member_for(&target);
+    operator.quiesce().await;
+    operator.kill(id, Down::PowerLoss);
+    let path = if operator.chance(0.5) { "identity" } else { "starts" };
+    operator.machine(id).disk.truncate(path, operator.draw(0..100));
+    expect_corrupt_data(&operator, id);
+    await_rebuild(&operator, id).await
+}
+
+/// As [`rebuild_node`], with a page of the journal that the disk cannot read until all of it is written.
 pub(crate) async fn make_journal_unreadable(operator: Operator, target: Target) -> Outcome {
     operator.require_redundancy()?;
     let id = operator.member_for(&target);
@@ -142,7 +154,7 @@ pub(crate) async fn make_journal_unreadable(operator: Operator, target: Target) 
     await_rebuild(&operator, id).await
 }
 
-async fn await_rebuild(operator: &Operator, id: u32) -> Outcome {
+pub(super) async fn await_rebuild(operator: &Operator, id: u32) -> Outcome {
     operator.release(id);
     operator.settle().await;
     operator.scrub().await;

@@ -3,6 +3,7 @@
 pub(crate) mod admin_drill;
 pub(crate) mod availability;
 pub(crate) mod configuration;
+pub(crate) mod copied_directory;
 pub(crate) mod corrupt_index;
 pub(crate) mod corrupt_object;
 pub(crate) mod empty_nodes;
@@ -12,6 +13,7 @@ pub(crate) mod inspection;
 pub(crate) mod lost_rules;
 pub(crate) mod membership;
 pub(crate) mod mistakes;
+pub(crate) mod needless_recovery;
 pub(crate) mod neighbour;
 pub(crate) mod older_copy;
 pub(crate) mod other_store;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use node::config::{Config, NodeRole};
 use node::ids::{GroupId, NodeId};
 use node::keys::Key;
-use node::recovery::{self, Directory, Request, Site};
+use node::recovery::{self, Directory, Report, Request, Site};
 use node::{Ending, FatalError};
 
 use super::membership::{delete_quarantine, lose_index, retire};
@@ -28,11 +28,13 @@ const CORRUPT_NODES_RUN: Duration = Duration::from_secs(3);
 
 /// The arguments of `holdfast recover`.
 #[derive(Clone, Default)]
-struct Arguments {
-    dry_run: bool,
+pub(super) struct Arguments {
+    pub(super) dry_run: bool,
+    /// Without `--lost`, which otherwise has all machines.
+    pub(super) names_no_node: bool,
     /// The machines whose directories are given with `--from`.
-    others: BTreeSet<u32>,
-    accepted_losses: BTreeSet<GroupId>,
+    pub(super) others: BTreeSet<u32>,
+    pub(super) accepted_losses: BTreeSet<GroupId>,
 }
 
 /// All nodes are lost under load, and the cluster is restored with so many.
@@ -204,6 +206,39 @@ pub(crate) async fn recover(operator: Operator, target: Target, is_damaged: bool
     Ok(())
 }
 
+/// The directory of a single node is archived and unpacked. Its next start must renew the incarnations by itself.
+pub(crate) async fn unpack_directory(operator: Operator) -> Outcome {
+    let &[id] = &operator.deployed()[..] else {
+        return require(false, "the node has peers");
+    };
+    operator.quiesce().await;
+    operator.scrub().await;
+    let restores = || Some(operator.machine(id).node()?.service().membership.restore_count());
+    let before = restores();
+    operator.shut_down(id).await;
+    operator.kill(id, Down::PowerLoss);
+    let kept = committed_on(&operator, id).await;
+    forget_members(&operator);
+    for (group, index) in &kept {
+        operator.checks().comes_back(*group, *index, false);
+    }
+    operator.state().applied_marks = kept;
+    operator.machine(id).disk.unpack();
+    record_rollback(&operator);
+    operator.state().lifecycle.is_recovering = true;
+    operator.release(id);
+    operator.settle().await;
+    operator.state().lifecycle.is_recovering = false;
+    finish_restore(&operator);
+    if restores().is_some_and(|after| Some(after) <= before) {
+        operator.report(
+            "copy-detection",
+            format!("n{id} has kept its incarnations in an unpacked directory"),
+        );
+    }
+    Ok(())
+}
+
 /// A bit flips in a file without stream data. The recovery must restore that file, and change nothing else.
 async fn repair_small_file(operator: &Operator, id: u32) {
     operator.quiesce().await;
@@ -298,8 +333,8 @@ pub(super) async fn expect_rejected_recovery(operator: &Operator, id: u32, confi
     let before = disk.copy();
     let mut arguments = Arguments {
         dry_run: true,
-        others: BTreeSet::new(),
         accepted_losses: GroupId::all(operator.shape().groups).collect(),
+        ..Arguments::default()
     };
     let _report = prepare_recovery(operator, id, config, &arguments).await;
     arguments.dry_run = false;
@@ -356,15 +391,17 @@ async fn committed_on(cluster: &Cluster, id: u32) -> BTreeMap<u32, u64> {
 
 /// Runs `holdfast recover` on a stopped node.
 async fn prepare_recovery(cluster: &Cluster, id: u32, config: &Config, arguments: &Arguments) -> Result<(), String> {
-    recover_on(cluster, cluster.machine(id), config, arguments).await
+    recover_on(cluster, cluster.machine(id), config, arguments)
+        .await
+        .map(drop)
 }
 
-async fn recover_on(
+pub(super) async fn recover_on(
     cluster: &Cluster,
     machine: &Machine,
     config: &Config,
     arguments: &Arguments,
-) -> Result<(), String> {
+) -> Result<Report, String> {
     let config = config.clone();
     machine.state().incarnation += 1;
     cluster.engine().boot(machine.host);
@@ -378,7 +415,12 @@ async fn recover_on(
         dry_run: arguments.dry_run,
         others: arguments.others.iter().map(directory).collect(),
         accepted_losses: arguments.accepted_losses.clone(),
-        lost_nodes: cluster.machines().iter().map(|it| NodeId(it.id.into())).collect(),
+        lost_nodes: cluster
+            .machines()
+            .iter()
+            .filter(|_| !arguments.names_no_node)
+            .map(|it| NodeId(it.id.into()))
+            .collect(),
         accepts_damage: true,
     };
     let index = machine.index.clone();
@@ -395,7 +437,7 @@ async fn recover_on(
     let prepare = async move { recovery::prepare(&config, site, request, &mut ()).await };
     let prepared = cluster.engine().spawn_on(machine.host, "recover", prepare).await;
     cluster.kill_machine(machine, Down::PowerLoss);
-    outcome(prepared).map(drop)
+    outcome(prepared)
 }
 
 /// Waits until the backup of every group has what is applied now.
