@@ -731,14 +731,15 @@ fn a_salvage_needs_no_small_file_and_gives_up_a_bad_sector() {
             }
             assert_eq!(streams.len(), aged.streams.len());
             assert!((1..8).contains(&unreadable), "{path}: {unreadable} streams are lost");
+            // Those of the diagnosis, and its second try.
             assert!(
-                directory.failed_reads() <= 8,
+                directory.failed_reads() <= 8 + 16 + 8,
                 "{path}: {} reads",
                 directory.failed_reads()
             );
             assert!(
-                began.elapsed() < Duration::from_secs(1),
-                "a read has waited in virtual time"
+                began.elapsed() < Duration::from_secs(3),
+                "a read has waited in virtual time, besides the second try"
             );
         }));
     }

@@ -159,12 +159,10 @@ fn a_scrub_names_exactly_the_streams_of_a_damaged_local_object_until_it_is_resto
             let report = scrub(&node.server, "").await;
             assert_eq!((report.found, report.corrupt), (1, 1), "{defect:?}");
             for text in [report.damage.concat(), problems(&node.server).await] {
-                assert!(text.contains(&node.key) && text.contains("_default/damaged"), "{text}");
-                assert_eq!(
-                    text.contains(&node.neighbour),
-                    matches!(defect, Head | Missing),
-                    "{text}"
-                );
+                assert!(text.contains(&node.key), "{text}");
+                // Reads do without the head of an object.
+                assert_eq!(text.contains("_default/damaged"), !matches!(defect, Head), "{text}");
+                assert_eq!(text.contains(&node.neighbour), matches!(defect, Missing), "{text}");
             }
             node.restore().await;
             let report = scrub(&node.server, "").await;

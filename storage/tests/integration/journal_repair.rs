@@ -269,7 +269,7 @@ fn a_truncated_segment_prevents_a_start() {
 fn remains(disk: &CrashDisk) -> (Vec<u64>, bool) {
     let (mut entries, mut ends_with_gap) = (Vec::new(), false);
     let mut visit = |scanned| {
-        ends_with_gap = matches!(scanned, Scanned::Corrupt(_));
+        ends_with_gap = matches!(&scanned, Scanned::Corrupt(it) if it.kind != CorruptionKind::SegmentHeader);
         if let Scanned::Record(record) = scanned {
             entries.extend((record.kind == RecordKind::Entry).then_some(record.index));
         }

@@ -519,11 +519,11 @@ crc32c 628e713b
 
     #[test]
     fn a_newer_version_is_reported_whatever_follows() {
-        let error = parse(b"holdfast identity 3\n\xff".split_at(20).0).unwrap_err();
+        let error = parse(b"holdfast identity 4\n\xff".split_at(20).0).unwrap_err();
         assert!(
             error
                 .to_string()
-                .contains("identity format 3; this version supports up to 2"),
+                .contains("identity format 4; this version supports up to 3"),
             "{error}"
         );
     }

@@ -535,11 +535,11 @@ fn truncated_commands_and_other_versions_are_refused() {
         assert!(Command::decode(&meta[..len], Bytes::new()).is_err(), "cut to {len}");
     }
     let mut newer = meta.to_vec();
-    newer[0] = 13;
+    newer[0] = 14;
     let error = Command::decode(&newer, Bytes::new()).expect_err("of a later version");
     assert_eq!(
         error.to_string(),
-        "command: unsupported format version 13 (this binary supports up to 12); upgrade the binary"
+        "command: unsupported format version 14 (this binary supports up to 13); upgrade the binary"
     );
     let mut longer = meta.to_vec();
     longer.push(0);
