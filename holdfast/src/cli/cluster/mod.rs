@@ -186,6 +186,9 @@ enum ClusterCommand {
     },
     /// Set the time of each group back that a wrong clock has advanced, so that its streams expire again. Correct the clocks first.
     ResetTime {
+        /// Changes nothing: the command always waits.
+        #[arg(long)]
+        wait: bool,
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
@@ -255,7 +258,7 @@ async fn execute(
         }
         ClusterCommand::Scrub { skip_s3, .. } => return scrub::run(server, skip_s3, io).await,
         ClusterCommand::RotateWebhookKey { wait } => return rotate_webhook_key(server, wait, io).await,
-        ClusterCommand::ResetTime { confirm } => return reset_time(server, confirm, io).await,
+        ClusterCommand::ResetTime { confirm, .. } => return reset_time(server, confirm, io).await,
         ClusterCommand::Operations { control } => return control_operation(server, &control, io).await,
         ClusterCommand::Replace { node, submission } => {
             return order::submit(server, &AdminRequest::Replace { node }, submission, io).await;

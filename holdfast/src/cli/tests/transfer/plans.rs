@@ -31,12 +31,13 @@ fn a_command_that_deletes_changes_nothing_in_a_dry_run_or_if_it_is_declined() {
         for (name, body) in [
             ("chat/new", event),
             ("chat/other", "1"),
-            ("next/other", "2"),
+            ("other", "2"),
             ("extra", "3"),
         ] {
             server.http(&format!("PUT {name} {JSON}"), body).await;
         }
         server.succeed("copy extra next/extra", b"").await;
+        server.succeed("copy other next/other", b"").await;
         let state = async || server.http("GET /next/streams?versions=true", "").await;
         for (line, plan) in [
             (
@@ -155,7 +156,7 @@ fn a_repeated_pass_has_requests_only_for_the_streams_that_differ() {
             &[("POST chat/0", "2")],
             &[("POST chat/1 stream-closed=true", "")],
             &[("DELETE chat/2", ""), ("PUT chat/2", "2")],
-            &[("DELETE next/3", ""), ("PUT next/3", "2")],
+            &[("DELETE next/3", ""), ("PUT next/3", "")],
             &[("PATCH chat/4 stream-retention-bytes=100", "")],
             &[("PUT /v1/snapshot/chat/5?offset=2", "[]")],
             &[("PUT /v1/retention/chat/5?offset=2", "")],

@@ -73,7 +73,7 @@ pub(super) async fn run(operation: Operation, source: Deployment, all: &Transfer
             let (destination, own) = other_cluster().await;
             let (from, to) = (remote(server), remote(&destination));
             if operation == Operation::Mirror {
-                call(&destination, "PUT chat/log", "0").await;
+                call(&destination, "PUT chat/log content-type=text/other", "").await;
                 Box::pin(all.mirror(&from, &to, &mut |_| Ok(true))).await.unwrap();
             } else {
                 Box::pin(all.copy(&from, &to)).await.unwrap();
