@@ -186,9 +186,9 @@ enum ClusterCommand {
     },
     /// Set the time of each group back that a wrong clock has advanced, so that its streams expire again. Correct the clocks first.
     ResetTime {
-        /// Changes nothing: the command always waits.
-        #[arg(long)]
-        wait: bool,
+        /// Wait for the result, which is the default of this command.
+        #[arg(long = "wait")]
+        _wait: bool,
         #[command(flatten)]
         confirm: ConfirmArgs,
     },

@@ -42,7 +42,7 @@ fn a_command_that_deletes_changes_nothing_in_a_dry_run_or_if_it_is_declined() {
         for (line, plan) in [
             (
                 "copy chat/ next/ --mirror",
-                "  delete next/extra\n  replace next/other, which has other content",
+                "  delete next/extra\n  replace next/other, which is a copy of another stream",
             ),
             ("compact next/new --trim", "replace the events of"),
             ("update next/other --retention-bytes 9", "keep at most the last 9 bytes"),
