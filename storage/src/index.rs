@@ -1,8 +1,8 @@
 //! Index interface: ordered key-value pairs.
 //!
 //! A batch is written atomically and visible at once. Durability is **lazy**: a crash leaves an exact prefix of the written batches,
-//! at least up to the last [`Index::flush`]. Calls are short and synchronous (memory, or a page of the block cache). Only `flush`
-//! waits for the disk, so callers don't use it before an acknowledgement.
+//! at least up to the last [`Index::flush`]. Calls are synchronous, and usually served from memory. A read that needs the disk must let
+//! the other tasks of its thread continue. `flush` always waits for the disk, so callers don't use it before an acknowledgement.
 
 use std::{io, ops::Range, sync::Arc};
 

@@ -1,8 +1,5 @@
-"""Direct connections behave as httpx does. Tests with the fixture `kind` run with both."""
+"""What the client makes of the bytes on a connection, and of its end."""
 
-import asyncio
-import functools
-import gc
 import gzip
 import socket
 import socketserver
@@ -11,16 +8,14 @@ import struct
 import subprocess
 import sys
 import threading
-import warnings
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import parse_headers
 
-import httpx
 import pytest
 from support import until, write_certificate
 
 from holdfast import Holdfast, HoldfastError, InvalidRequest, OutcomeUnknown, Unavailable
-from holdfast._connection import Connection
 
 DELETED = b"HTTP/1.1 204 No Content\r\n\r\n"
 OK = b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n"
@@ -83,43 +78,6 @@ def server():
         yield server
 
 
-def instrument(monkeypatch):
-    """Wraps httpx as a tracing library does. Returns the requests that it sees."""
-    seen, original = [], httpx.AsyncClient.send
-
-    @functools.wraps(original)
-    async def send(self, request, **options):
-        seen.append(request)
-        return await original(self, request, **options)
-
-    monkeypatch.setattr(httpx.AsyncClient, "send", send)
-    return seen
-
-
-@pytest.fixture(params=["direct", "httpx"])
-def kind(request, monkeypatch):
-    if request.param == "httpx":
-        instrument(monkeypatch)
-
-
-def test_requests_are_the_same_and_only_an_instrumented_httpx_sees_them(server, monkeypatch):
-    def requests():
-        server.requests.clear()
-        server.responses = [[error(400, b"scripted")] for _ in range(4)]
-        with Holdfast(f"{server.url}/base", token="secret", headers={"X-Tenant": "1"}) as client:
-            stream = client.stream("a b/é")
-            for call in stream.create, stream.info, stream.delete, lambda: stream.append("x" * 100_000, key="k"):
-                with pytest.raises(InvalidRequest, match="scripted"):
-                    call()
-        return [(line, headers | {"connection": "keep-alive"}, body) for line, headers, body in server.requests]
-
-    with monkeypatch.context() as patch:
-        patch.setattr(httpx.AsyncClient, "build_request", lambda *_, **__: pytest.fail("httpx is used"))
-        direct = requests()
-    seen = instrument(monkeypatch)
-    assert requests() == direct and len(seen) == 4
-
-
 def test_cookie_of_a_load_balancer_is_returned(server):
     server.responses = [[b"HTTP/1.1 204 No Content\r\nSet-Cookie: route=1; Path=/\r\n\r\n"] for _ in range(2)]
     with Holdfast(server.url) as client:
@@ -139,39 +97,38 @@ VALID = {
 
 
 @pytest.mark.parametrize("framing", VALID)
-def test_every_framing_is_read(kind, server, framing):
+def test_every_framing_is_read(server, framing):
     server.responses = [VALID[framing]]
     with Holdfast(server.url, retry_time=0) as client:
         assert client.subscription("a").status() == {"a": 1}
 
 
 BROKEN = {
-    "closed": ([Peer.end], "RemoteProtocolError"),
+    "closed": ([Peer.end], "Disconnected"),
     "reset": ([Peer.reset], "ConnectionResetError"),
-    "not HTTP": ([b"SSH-2.0\r\n\r\n"], "RemoteProtocolError"),
-    "cut head": ([OK, Peer.end], "RemoteProtocolError"),
-    "endless head": ([OK + b"x: " + b"y" * 1_000_000], "RemoteProtocolError"),
-    "cut body": ([OK + b"content-length: 8\r\n\r\n" + STATUS, Peer.end], "RemoteProtocolError"),
-    "cut chunks": ([CHUNKED + b"2\r\n{}\r\n", Peer.end], "RemoteProtocolError"),
-    "bad chunk": ([CHUNKED + b"2\r\n{}\r\nzz\r\n"], "RemoteProtocolError"),
-    "reset body": ([OK + b"\r\n" + STATUS, Peer.reset], "ConnectionResetError"),
-    "bad compression": ([OK + b"content-encoding: gzip\r\ncontent-length: 7\r\n\r\n" + STATUS], "decompressing"),
-    "silence": ([b""], "ReadTimeout"),
-    "silent body": ([CHUNKED], "ReadTimeout"),
+    "not HTTP": ([b"SSH-2.0\r\n\r\n"], "unreachable"),
+    "cut head": ([OK, Peer.end], "unreachable"),
+    "endless head": ([OK + b"x: " + b"y" * 1_000_000], "unreachable"),
+    "cut body": ([OK + b"content-length: 8\r\n\r\n" + STATUS, Peer.end], "unreachable"),
+    "cut chunks": ([CHUNKED + b"2\r\n{}\r\n", Peer.end], "unreachable"),
+    "bad chunk": ([CHUNKED + b"2\r\n{}\r\nzz\r\n"], "unreachable"),
+    "bad compression": ([OK + b"content-encoding: gzip\r\ncontent-length: 7\r\n\r\n" + STATUS], "unreachable"),
+    "silence": ([b""], "Timeout"),
+    "silent body": ([CHUNKED], "Timeout"),
 }
 
 
 @pytest.mark.parametrize("fault", BROKEN)
-def test_broken_response_leaves_the_outcome_unknown(kind, server, fault):
+def test_broken_response_leaves_the_outcome_unknown(server, fault):
     steps, cause = BROKEN[fault]
     server.responses = [steps]
-    timeout = 0.3 if cause == "ReadTimeout" else 60
+    timeout = 0.3 if cause == "Timeout" else 60
     with Holdfast(server.url, timeout=timeout) as client, pytest.raises(OutcomeUnknown, match=cause):
         client.stream("a").delete()
     assert len(server.requests) <= 1
 
 
-def test_refused_connection_and_invalid_header_have_executed_nothing(kind, server):
+def test_refused_connection_and_invalid_header_have_executed_nothing(server):
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         url = f"http://127.0.0.1:{unused.getsockname()[1]}"
@@ -184,7 +141,7 @@ def test_refused_connection_and_invalid_header_have_executed_nothing(kind, serve
 
 
 @pytest.mark.parametrize("farewell", [b"", error(404, b"stream_not_found")])
-def test_connection_is_reused_until_the_server_closes_it(kind, server, farewell):
+def test_connection_is_reused_until_the_server_closes_it(server, farewell):
     with Holdfast(server.url) as client:
         client.stream("a").delete()
         client.stream("a").delete()
@@ -203,37 +160,31 @@ def test_surplus_response_does_not_answer_the_next_request(server):
             client.stream("a").delete()
 
 
-async def test_close_is_seen_before_the_event_loop_reports_it(server):
-    connection = Connection()
-    await connection.open(*server.server_address, None, [], 60)
-    await connection.send("GET", "/", {"host": "a"}, b"", 60, 60)
-    assert await connection.read(60) == b"" and connection.release()
-    server.peers[0].end()
-    # It blocks the event loop, as a frozen process or a busy greenlet does.
-    until(lambda: server.closed)
-    assert not connection.is_usable()
-    connection.close()
+def test_deletion_is_not_repeated_when_a_reused_connection_breaks(server):
+    server.responses = [[DELETED], [Peer.end]]
+    with Holdfast(server.url) as client:
+        client.stream("a").delete()
+        with pytest.raises(OutcomeUnknown):
+            client.stream("a").delete()
+    assert len(server.peers) == 1 and len(server.requests) == 2
 
 
-async def test_unread_response_is_not_buffered(server):
-    server.responses = [[OK + b"\r\n" + b" " * 8_000_000, Peer.end]]
-    connection, sizes = Connection(), []
-    await connection.open(*server.server_address, None, [], 60)
-    await connection.send("GET", "/", {"host": "a"}, b"", 60, 60)
-    await asyncio.sleep(0.1)
-    while chunk := await connection.read(60):
-        sizes.append(len(chunk))
-    connection.close()
-    assert sum(sizes) == 8_000_000 and max(sizes) < 1_000_000
+def test_retry_after_a_timeout_uses_a_new_connection(server):
+    status, both = VALID["length"], threading.Barrier(2)
+    server.responses = [[lambda _: both.wait(), *status], [lambda _: both.wait(), *status], [b""], status]
+    with Holdfast(server.url, timeout=2) as client, ThreadPoolExecutor() as threads:
+        list(threads.map(lambda _: client.subscription("a").status(), range(2)))
+        assert client.subscription("a").status() == {"a": 1}
+    assert len(server.peers) == 3
 
 
 def test_client_that_is_not_closed_leaves_no_connection(server, monkeypatch):
-    monkeypatch.setattr("holdfast._connection._IDLE_TIMEOUT", 3600)
+    monkeypatch.setattr("holdfast._node._IDLE_TIMEOUT", 0.1)
     Holdfast(server.url).stream("a").delete()
-    until(lambda: (gc.collect(), server.closed)[1])
+    until(lambda: server.closed)
 
 
-def test_redirect_to_a_leader_reveals_the_token_only_to_known_nodes(kind, server):
+def test_redirect_to_a_leader_reveals_the_token_only_to_known_nodes(server):
     with Server() as leader:
         for urls, token in ([server.url], None), ([server.url, leader.url], "Bearer secret"):
             server.responses = [[error(307, b"not_leader", b"location: %b/moved\r\n" % leader.url.encode())]]
@@ -243,7 +194,7 @@ def test_redirect_to_a_leader_reveals_the_token_only_to_known_nodes(kind, server
             assert line.startswith(b"DELETE /moved ") and headers.get("authorization") == token
 
 
-def test_tls_verifies_the_certificate_and_the_name(kind, server, tmp_path):
+def test_tls_verifies_the_certificate_and_the_name(server, tmp_path):
     path = write_certificate(tmp_path)
     server.tls, trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for context in server.tls, trusting:
@@ -252,7 +203,7 @@ def test_tls_verifies_the_certificate_and_the_name(kind, server, tmp_path):
         context.verify_mode = ssl.CERT_REQUIRED
     port = server.server_address[1]
 
-    for host, tls in ("localhost", None), ("localhost", True), ("127.0.0.1", trusting):
+    for host, tls in ("localhost", None), ("127.0.0.1", trusting):
         with Holdfast(f"https://{host}:{port}", tls=tls) as client, pytest.raises(Unavailable, match="VERIFY_FAILED"):
             client.stream("a").delete()
     server.responses = [VALID["long"], [error(400, b"scripted")]]
@@ -261,11 +212,6 @@ def test_tls_verifies_the_certificate_and_the_name(kind, server, tmp_path):
         with pytest.raises(InvalidRequest, match="scripted"):
             client.stream("a").append("x" * 2_000_000)
     assert len(server.peers) == 1
-
-    server.tls.verify_mode, server.responses = ssl.CERT_NONE, [VALID["long"]]
-    with warnings.catch_warnings(), Holdfast(f"https://localhost:{port}", tls=str(path)) as client:
-        warnings.simplefilter("ignore", DeprecationWarning)
-        assert client.subscription("a").status() == {"a": 1}
 
 
 def test_event_loop_policy_of_the_application_is_not_used(url, stream):

@@ -82,7 +82,8 @@ export class Attempt {
   async buffer(response: Response, idleMs: number): Promise<Response> {
     if ([204, 304].includes(response.status) || response.headers.get("content-length") === "0") {
       this.#end();
-      return response;
+      // That of undici is of another class than the application's.
+      return response instanceof Response ? response : new Response(null, response);
     }
     if (!response.body?.getReader) return this.#bufferAtOnce(response, idleMs);
     const chunks: BlobPart[] = [];

@@ -1,64 +1,41 @@
-// Sends writes through the dispatcher that the `fetch` of Node.js uses. That skips `Request`, `Response` and the web
-// streams, which take most of the CPU time of a small request. Connections, proxies and TLS settings belong to the
-// dispatcher, so they are the same for both. Whatever else `fetch` does is left to it: see `DirectPath`.
+// In Node.js, requests go through undici, and writes straight to its dispatcher. That skips `Request`, `Response` and the
+// web streams, which take most of the CPU time of a small request. Whatever else `fetch` does is left to it.
 import type { Attempt, BodyReader } from "./attempt.js";
 import type { Fields, PlainRequest, Reply } from "./plain.js";
-import { undiciVersion } from "./runtime.js";
+import { isNode } from "./runtime.js";
 
-export interface Dispatcher {
-  dispatch(options: object, handler: object): unknown;
+type ParsedHeaders = Record<string, string | string[] | undefined>;
+
+interface Handler {
+  onRequestStart(controller: { abort(reason: Error): void }): void;
+  onResponseStart(controller: unknown, status: number, headers: ParsedHeaders): void;
+  onResponseData(controller: unknown, chunk: Uint8Array): void;
+  onResponseEnd(): void;
+  onResponseError(controller: unknown, error: unknown): void;
 }
 
-/** The global dispatcher, by the major version of the undici in Node.js. Other versions use `fetch`. */
-const GLOBAL_DISPATCHERS: Record<number, 1 | 2> = { 5: 1, 6: 1, 7: 1, 8: 2 };
-const API_VERSION = GLOBAL_DISPATCHERS[undiciVersion() ?? 0];
-const GLOBAL_DISPATCHER = Symbol.for(`undici.globalDispatcher.${API_VERSION}`);
+export interface NodeHttp {
+  fetch: (url: string, init: RequestInit) => Promise<Response>;
+  dispatch(options: PlainRequest & { origin: string; path: string }, handler: Handler): unknown;
+}
+
+/** Set once `loadNodeHttp` has finished in Node.js. */
+export let nodeHttp: NodeHttp | undefined;
+let isLoaded = !isNode;
+
+/** Returns nothing once there is nothing to wait for. The import is dynamic, because a page without a bundler lacks it. */
+export function loadNodeHttp(): Promise<void> | undefined {
+  if (isLoaded) return undefined;
+  return import("#node-http").then((module) => {
+    nodeHttp = module.nodeHttp;
+    isLoaded = true;
+  });
+}
 
 /** `fetch` follows, repeats or fails a request that gets one of these. */
 const FETCH_STATUSES = [301, 302, 303, 307, 308, 407, 421];
-/** How long a node gets all requests through `fetch` after one has needed it. */
-const FETCH_FOR_MS = 60_000;
 /** A header value that `fetch` neither trims, recodes nor rejects. */
 const PLAIN_VALUE = /^[!-~](?:[ -~]*[!-~])?$/;
-
-/** Knows whether a request to a node may bypass `fetch`. */
-export class DirectPath {
-  /** By node. There is no entry until `fetch` has reached it, because `fetch` blocks some ports. */
-  readonly #usableAt: number[] = [];
-  #knownFetch: unknown;
-  #isBuiltIn = false;
-
-  dispatcherFor(node: number): Dispatcher | undefined {
-    if (!API_VERSION || performance.now() < (this.#usableAt[node] ?? Infinity) || !this.#hasBuiltInFetch()) {
-      return undefined;
-    }
-    return (globalThis as { [GLOBAL_DISPATCHER]?: Dispatcher })[GLOBAL_DISPATCHER];
-  }
-
-  recordFetch(node: number, { redirected }: Response): void {
-    if (redirected) this.requireFetch(node);
-    else this.#usableAt[node] ??= 0;
-  }
-
-  requireFetch(node: number): void {
-    this.#usableAt[node] = performance.now() + FETCH_FOR_MS;
-  }
-
-  /**
-   * A mock or an instrumented `fetch` must see every request. It may be installed before this module is loaded, or at
-   * any later time.
-   */
-  #hasBuiltInFetch(): boolean {
-    const { fetch } = globalThis;
-    if (fetch !== this.#knownFetch) {
-      this.#knownFetch = fetch;
-      // The source of a wrapper, a proxy or a bound function does not name this internal module.
-      this.#isBuiltIn =
-        typeof fetch === "function" && Function.prototype.toString.call(fetch).includes("internal/deps/undici/undici");
-    }
-    return this.#isBuiltIn;
-  }
-}
 
 /** Whether `fetch` would act on this response before returning it. */
 export function needsFetch({ status }: Reply): boolean {
@@ -68,7 +45,7 @@ export function needsFetch({ status }: Reply): boolean {
 /** The headers to dispatch, or nothing if only `fetch` can tell what becomes of one. */
 export function plainHeaders(fields: Fields, accessToken: string | undefined): Fields | undefined {
   // Firewalls reject requests without the first two, which `fetch` sends too. Decompression is left to `fetch`.
-  const headers: Fields = { "user-agent": "node", accept: "*/*", "accept-encoding": "identity" };
+  const headers: Fields = { "user-agent": "undici", accept: "*/*", "accept-encoding": "identity" };
   if (accessToken) headers.authorization = `Bearer ${accessToken}`;
   if (accessToken && !PLAIN_VALUE.test(accessToken)) return undefined;
   for (const name in fields) {
@@ -80,12 +57,7 @@ export function plainHeaders(fields: Fields, accessToken: string | undefined): F
   return headers;
 }
 
-type RawHeaders = { toString(encoding: "latin1"): string }[];
-type ParsedHeaders = Record<string, string | string[] | undefined>;
-
-/**
- * One request. It is the handler for both versions of the dispatcher's interface, and fails with the errors of `fetch`.
- */
+/** One request, which fails with the errors of `fetch`. */
 export class Exchange implements BodyReader {
   readonly head: Promise<Reply>;
   #resolveHead!: (reply: Reply) => void;
@@ -96,15 +68,15 @@ export class Exchange implements BodyReader {
   #end: { error?: unknown } | undefined;
   #wake: (() => void) | undefined;
 
-  constructor(dispatcher: Dispatcher, url: string, { method, headers, body }: PlainRequest, attempt: Attempt) {
+  constructor(http: NodeHttp, url: string, { method, headers, body }: PlainRequest, attempt: Attempt) {
     this.head = new Promise((resolve, reject) => {
       this.#resolveHead = resolve;
       this.#rejectHead = reject;
     });
     const { origin, pathname, search } = new URL(url);
-    const options = { origin, path: pathname + search, method, headers, body, maxRedirections: 0 };
+    const options = { origin, path: pathname + search, method, headers, body };
     try {
-      dispatcher.dispatch(options, API_VERSION === 1 ? this.#handler1(attempt) : this.#handler2(attempt));
+      http.dispatch(options, this.#handler(attempt));
     } catch (error) {
       this.#onError(error);
     }
@@ -122,49 +94,27 @@ export class Exchange implements BodyReader {
     return { done: true };
   }
 
-  #handler1(attempt: Attempt): object {
+  #handler(attempt: Attempt): Handler {
     return {
-      onConnect: (abort: (reason: unknown) => void) => this.#onStart(attempt, abort),
-      onHeaders: (status: number, raw: RawHeaders) => this.#onHead(status, fieldsOfRaw(raw)),
-      onData: (chunk: Uint8Array<ArrayBuffer>) => this.#onData(chunk),
-      onComplete: () => this.#onEnd({}),
-      onError: (error: unknown) => this.#onError(error),
-    };
-  }
-
-  #handler2(attempt: Attempt): object {
-    return {
-      onRequestStart: (controller: { abort(reason: unknown): void }) =>
-        this.#onStart(attempt, (reason) => controller.abort(reason)),
-      onResponseStart: (_: unknown, status: number, parsed: ParsedHeaders) =>
-        this.#onHead(status, fieldsOfParsed(parsed)),
-      onResponseData: (_: unknown, chunk: Uint8Array<ArrayBuffer>) => this.#onData(chunk),
+      // Called once there is a connection. If the attempt was aborted before that, nothing is sent.
+      onRequestStart: (controller) =>
+        attempt.onAbort((cause) => {
+          // The dispatcher expects an error, but an application may abort with any value.
+          if (!this.#end) controller.abort(new Error("aborted", { cause }));
+        }),
+      onResponseStart: (_, status, headers) => {
+        // An informational response precedes the real one.
+        if (status < 200) return;
+        this.#hasHead = true;
+        this.#resolveHead({ status, headers: fieldsOf(headers) });
+      },
+      onResponseData: (_, chunk) => {
+        this.#chunks.push(chunk as Uint8Array<ArrayBuffer>);
+        this.#wake?.();
+      },
       onResponseEnd: () => this.#onEnd({}),
-      onResponseError: (_: unknown, error: unknown) => this.#onError(error),
+      onResponseError: (_, error) => this.#onError(error),
     };
-  }
-
-  /** Called once there is a connection. If the attempt was aborted before that, nothing is sent. */
-  #onStart(attempt: Attempt, abort: (reason: unknown) => void): void {
-    // The dispatcher expects an error, but an application may abort with any value.
-    attempt.onAbort((cause) => {
-      if (!this.#end) abort(new Error("aborted", { cause }));
-    });
-  }
-
-  /** In version 1, a result of false would pause the response. */
-  #onHead(status: number, headers: Fields): true {
-    // An informational response precedes the real one.
-    if (status < 200) return true;
-    this.#hasHead = true;
-    this.#resolveHead({ status, headers });
-    return true;
-  }
-
-  #onData(chunk: Uint8Array<ArrayBuffer>): true {
-    this.#chunks.push(chunk);
-    this.#wake?.();
-    return true;
   }
 
   #onError(cause: unknown): void {
@@ -179,17 +129,7 @@ export class Exchange implements BodyReader {
   }
 }
 
-function fieldsOfRaw(raw: RawHeaders): Fields {
-  const fields = Object.create(null) as Fields;
-  for (let at = 0; at < raw.length; at += 2) {
-    const name = raw[at]!.toString("latin1").toLowerCase();
-    const value = raw[at + 1]!.toString("latin1").trim();
-    fields[name] = fields[name] === undefined ? value : `${fields[name]}, ${value}`;
-  }
-  return fields;
-}
-
-function fieldsOfParsed(parsed: ParsedHeaders): Fields {
+function fieldsOf(parsed: ParsedHeaders): Fields {
   const fields = Object.create(null) as Fields;
   for (const name in parsed) {
     const value = parsed[name];

@@ -61,6 +61,8 @@ export type FollowOptions = ReadOptions & {
 interface Followed {
   /** Absent until the server has chosen the start. */
   position?: Position;
+  /** The position is a saved one, which may be that of the stream's source or original. */
+  isUnconfirmed?: boolean;
   /** As of the last update. */
   upToDate?: boolean;
   isLoadingOlder?: boolean;
@@ -106,7 +108,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     this.#hasStarted = from !== undefined && from !== null;
     const saved = new Map(Object.entries(requirePositions(from ?? {})));
     const names = streams ?? [...saved.keys()].filter((name) => name.startsWith(prefix));
-    for (const name of names) this.#streams.set(name, { position: requirePosition(saved.get(name)) });
+    for (const name of names) this.#streams.set(name, followedAt(saved.get(name)));
   }
 
   /** A copy of the positions after the last update that was yielded, for `from`. Undefined until the start is known. */
@@ -124,7 +126,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   add(stream: string, from?: Position): void {
     this.#requireList();
     if (this.#streams.has(stream) && !this.#omitted.has(stream)) return;
-    if (!this.#streams.has(stream)) this.#streams.set(stream, { position: requirePosition(from) });
+    if (!this.#streams.has(stream)) this.#streams.set(stream, followedAt(from));
     this.#omitted.delete(stream);
     this.#connection?.abort();
   }
@@ -225,6 +227,16 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         if (item.error === "stream_missing") this.#options.onMissing?.(item.stream);
         if (isAbsence(item) || this.#lookups.isDeferred(item.stream)) continue;
         const { stream, offset, streamNextOffset } = item;
+        const followed = this.#streams.get(stream);
+        if (item.error === "stream_deleted" && followed?.position && followed.isUnconfirmed) {
+          const saved = followed.position;
+          const next = await this.#lookUp(stream, saved.next, signal, (call) => this.#inherited(stream, saved.next, call));
+          if (next === DEFERRED) continue;
+          if (signal.aborted) return;
+          if (next) Object.assign(followed, { position: { ...saved, next }, isUnconfirmed: false });
+          // The response continues at the beginning of the stream.
+          if (next) return;
+        }
         if (item.snapshot) {
           const load = (call: Call) => loadSnapshot(this.#transport, stream, streamNextOffset, call);
           const snapshot = await this.#lookUp(stream, incarnationOf(streamNextOffset), signal, load);
@@ -335,10 +347,19 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
       messages.length > 0 || upToDate !== followed.upToDate || closed !== (followed.position?.closed ?? false);
     followed.position = { next, oldest: error ? undefined : followed.position?.oldest, closed };
     followed.upToDate = upToDate;
+    followed.isUnconfirmed = false;
     this.#streams.set(stream, followed);
     if (!error && !isNew) return undefined;
     const ending = closed && { closeReason: item.closeReason ?? "complete" };
     return { type: error ? "trimmed" : "messages", stream, messages, upToDate, closed, ...ending };
+  }
+
+  /** The same offset in the current incarnation of a stream, if that has inherited it as a fork or a copy. */
+  async #inherited(stream: string, offset: string, call: Call): Promise<string | undefined> {
+    const { response, error } = await this.#transport.send(streamPath(stream) + query({ offset, before: offset }), call);
+    if (error && !hasCode(error, "offset_trimmed", ...DELETED)) throw error;
+    if (error && error.code !== "offset_trimmed") return undefined;
+    return `${offset.split("~")[0]}~${response!.headers.get("stream-incarnation")}`;
   }
 
   async #page(stream: string, before: string, tail: number): Promise<{ messages: Message<T>[]; oldest?: string }> {
@@ -377,8 +398,8 @@ function requirePositions(from: Positions): Positions {
   throw new TypeError("from must be the positions of an earlier follow(): an object with a position for each stream");
 }
 
-function requirePosition(position: Position | undefined): Position | undefined {
-  if (!position || typeof position.next === "string") return position;
+function followedAt(position: Position | undefined): Followed {
+  if (!position || typeof position.next === "string") return { position, isUnconfirmed: Boolean(position) };
   throw new TypeError(`${JSON.stringify(position)} is not a position; pass a saved one, or { next: offset }`);
 }
 

@@ -21,7 +21,7 @@ export function closeReasonOf(headers: Headers): CloseReason {
   return (headers.get("stream-close-reason") ?? "complete") as CloseReason;
 }
 
-/** The parameters with which a read returns a `Message` for each message. */
+/** The parameters with which a read returns a `Message` for each message. Only nodes of 0.6.0 need `offsets`. */
 export const AS_MESSAGES = { envelope: true, offsets: "qualified" };
 
 export function incarnationOf(qualified: string): string {

@@ -42,19 +42,19 @@ async function readIncarnation(transport: Transport, stream: string, options: Re
   const pages = [snapshot?.messages ?? []];
   // Offsets sort as text.
   for (let next = last === 0 ? before : snapshot?.next; next === undefined || next < before;) {
+    const isFromBeginning = !next && last === undefined && !since;
     const response = await get({
       ...(next ? { offset: next } : { tail: last, since: since?.toISOString() }),
       before,
       envelope,
+    }).catch((error: unknown) => {
+      throw isFromBeginning && hasCode(error, "offset_trimmed") ? lacksBeginning(stream, options) : error;
     });
     const offset = response.headers.get("stream-offset")!;
-    const startsLate = !next && last === undefined && !since && !isBeginning(offset);
+    // A node of 0.6.0 omits what a snapshot covers.
+    const startsLate = isFromBeginning && !isBeginning(offset);
     if (startsLate && (await causeOfLateStart(transport, stream, offset, call)) !== "retention") {
-      const remedy = options.snapshot
-        ? ", and it has no snapshot; publish one, or pass last or since"
-        : "; pass snapshot, last or since";
-      const message = `the beginning of ${stream} is trimmed${remedy}`;
-      throw new HoldfastError("offset_trimmed", message, { status: 410 });
+      throw lacksBeginning(stream, options);
     }
     next = response.headers.get("stream-next-offset")!;
     if (envelope) pages.push((await response.json()) as Message[]);
@@ -72,4 +72,9 @@ async function readIncarnation(transport: Transport, stream: string, options: Re
     throw new HoldfastError("response_incomplete", `${stream} has ended as ${reason}; history() reads what it has`);
   }
   return messages;
+}
+
+function lacksBeginning(stream: string, { snapshot }: ReadOnceOptions): HoldfastError {
+  const remedy = snapshot ? ", and it has no snapshot; publish one, or pass last or since" : "; pass snapshot, last or since";
+  return new HoldfastError("offset_trimmed", `the beginning of ${stream} is trimmed${remedy}`, { status: 410 });
 }

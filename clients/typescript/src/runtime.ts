@@ -63,14 +63,12 @@ export const afterThisTurn: (task: () => void) => void = hasImmediates ? runImme
 /** Bun and Deno imitate `process`, and parts of what it promises. */
 const nodeVersions = process?.versions?.bun || process?.versions?.deno ? undefined : process?.versions;
 
-/** The major version of the library that implements `fetch` in Node.js. */
-export function undiciVersion(): number | undefined {
-  return nodeVersions?.undici === undefined ? undefined : parseInt(nodeVersions.undici);
-}
+/** workerd imitates them too, but has no undici. */
+export const isNode = Boolean(nodeVersions?.undici) && canShareRequests();
 
 /** In Node.js, the milliseconds for which the event loop has not been idle. Elsewhere, zero. */
 export function eventLoopActiveMs(): number {
-  if (!nodeVersions?.undici) return 0;
+  if (!isNode) return 0;
   const measured = performance as { eventLoopUtilization?: () => { active: number } | undefined };
   // The stub of fake timers returns nothing, and that of a polyfill throws.
   try {

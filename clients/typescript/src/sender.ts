@@ -1,9 +1,9 @@
-// Makes one attempt at a request: to the current node, with the current access token, through `fetch` or its
-// dispatcher.
+// Makes one attempt at a request: to the current node, with the current access token, through `fetch` or the
+// dispatcher of undici.
 import { Attempt } from "./attempt.js";
 import type { Call, Result } from "./call.js";
 import { reasonOf, redirectError, unreachable } from "./diagnosis.js";
-import { DirectPath, type Dispatcher, Exchange, needsFetch, plainHeaders } from "./dispatcher.js";
+import { Exchange, loadNodeHttp, needsFetch, type NodeHttp, nodeHttp, plainHeaders } from "./dispatcher.js";
 import { errorOf, HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { Lines } from "./lines.js";
 import type { Nodes } from "./nodes.js";
@@ -41,6 +41,9 @@ interface Sent extends Authorization {
   call: Call;
 }
 
+/** How long a node gets all writes through `fetch` after one has needed it. */
+const FETCH_FOR_MS = 60_000;
+
 export const isLongPoll = (path: string) => /[?&]live=long-poll(&|$)/.test(path);
 const hasLines = (contentType: string | null | undefined) => contentType?.startsWith("application/x-ndjson");
 
@@ -49,14 +52,15 @@ export class Sender {
   readonly #nodes: Nodes;
   readonly #options: Options;
   readonly #uplink = new Uplink();
-  readonly #direct = new DirectPath();
-  /** After a 307 or 308, Node.js 20 can send a `Blob` again, but not bytes. Blobs are slower, so it must fail once. */
-  #needsBlobs = false;
+  /** By node: until when its writes need `fetch`. */
+  readonly #fetchUntil: number[] = [];
 
   constructor(client: Client, nodes: Nodes, options: Options) {
     this.#client = client;
     this.#nodes = nodes;
     this.#options = options;
+    // It is usually ready before the first request, which reports a failure.
+    this.#load()?.catch(() => {});
   }
 
   /** Whether the next write goes through `fetch`. */
@@ -66,10 +70,12 @@ export class Sender {
 
   /** Sends a request once, to the current node. Rejects only if the call is aborted. */
   async attempt(path: string, init: RequestInit, call: Call & { isOnlyAttempt?: boolean }): Promise<Result> {
+    const loading = this.#load();
+    if (loading) await loading;
     const nodes = this.#nodes;
     const node = nodes.current;
     const { signal, timeoutMs = this.#client.timeoutMs, isOnlyAttempt, onLine } = call;
-    const { fetch = globalThis.fetch, liveTimeoutMs = 45_000 } = this.#options;
+    const { fetch = nodeHttp?.fetch ?? globalThis.fetch, liveTimeoutMs = 45_000 } = this.#options;
     const url = nodes.urls[node] + path;
     const headers = new Headers(init.headers);
     throwIfAborted(signal);
@@ -86,15 +92,12 @@ export class Sender {
     const attempt = this.#begin(node, path, call);
     const startedAt = performance.now();
     const { body } = request;
-    const hasBytes = body instanceof ArrayBuffer || body instanceof Uint8Array;
-    const isBlob = hasBytes && this.#needsBlobs;
-    if (isBlob) request.body = new Blob([body as BlobPart]);
     try {
       const waitMs = isLongPoll(path) ? liveTimeoutMs : timeoutMs;
       // The duration of a long-poll says nothing about the link.
       const upload = { body: isLongPoll(path) ? undefined : body, timeoutMs: waitMs, isOnlyAttempt };
       const head = await this.#uplink.wait(attempt, fetch(url, { ...request, signal: attempt.createSignal() }), upload);
-      if (!isRead(init.method ?? "GET")) this.#direct.recordFetch(node, head);
+      if (head.redirected && !isRead(init.method ?? "GET")) this.#requireFetch(node);
       if (onLine && head.ok && hasLines(head.headers.get("content-type"))) {
         nodes.hasReachedCluster = true;
         const origin = { node, token };
@@ -117,10 +120,6 @@ export class Sender {
     } catch (cause) {
       if (signal?.aborted && !isLongPoll(path)) nodes.recordAbort(node, startedAt);
       throwIfAborted(signal);
-      if (hasBytes && !isBlob && reasonOf(cause).includes("detached ArrayBuffer")) {
-        this.#needsBlobs = true;
-        return this.attempt(path, init, call);
-      }
       return { node, error: unreachable(nodes.urls[node]!, path, cause) };
     }
   }
@@ -129,6 +128,8 @@ export class Sender {
    * As `attempt`, for a write whose headers are all the protocol's. It bypasses `fetch` where the result is the same.
    */
   attemptWrite(path: string, request: PlainRequest, call: Call): Promise<Result<Reply>> {
+    const loading = this.#load();
+    if (loading) return loading.then(() => this.attemptWrite(path, request, call));
     const dispatcher = this.#dispatcher();
     return dispatcher ? this.#dispatchWrite(dispatcher, path, request, call) : this.fetchWrite(path, request, call);
   }
@@ -138,12 +139,21 @@ export class Sender {
     return replyOf(await this.attempt(path, { ...request, headers: headersOf(request.headers) }, call));
   }
 
-  #dispatcher(): Dispatcher | undefined {
-    return this.#options.fetch ? undefined : this.#direct.dispatcherFor(this.#nodes.current);
+  #load(): Promise<void> | undefined {
+    return this.#options.fetch ? undefined : loadNodeHttp();
+  }
+
+  #dispatcher(): NodeHttp | undefined {
+    const needsFetch = this.#options.fetch ?? performance.now() < (this.#fetchUntil[this.#nodes.current] ?? 0);
+    return needsFetch ? undefined : nodeHttp;
+  }
+
+  #requireFetch(node: number): void {
+    this.#fetchUntil[node] = performance.now() + FETCH_FOR_MS;
   }
 
   async #dispatchWrite(
-    dispatcher: Dispatcher,
+    dispatcher: NodeHttp,
     path: string,
     request: PlainRequest,
     call: Call,
@@ -178,7 +188,7 @@ export class Sender {
     }
     // Every write is idempotent, and `fetch` gets the same response.
     attempt.abort(new Error("the request is repeated with fetch"));
-    this.#direct.requireFetch(node);
+    this.#requireFetch(node);
     return this.fetchWrite(path, request, call);
   }
 
@@ -189,7 +199,7 @@ export class Sender {
     const { timeoutMs = this.#client.timeoutMs, onLine } = sent.call;
     if ((headers["content-encoding"] ?? "identity") !== "identity") {
       // The write may have been executed, so only the caller may repeat it.
-      this.#direct.requireFetch(node);
+      this.#requireFetch(node);
       throw new Error("the response is compressed, although the request did not accept that");
     }
     const isSuccess = status < 300 && (onLine ? hasLines(headers["content-type"]) : "stream-next-offset" in headers);

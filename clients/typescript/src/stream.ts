@@ -3,6 +3,7 @@ import { type AppendOptions, BackoffDefaults, DurableStream, type DurableStreamO
 
 import { AppendQueue, type Post } from "./appends.js";
 import type { Data } from "./batch.js";
+import { randomId } from "./producer.js";
 import { RequestSet } from "./request_scope.js";
 import type { Session } from "./token.js";
 import type { Call, Result } from "./transport.js";
@@ -18,6 +19,8 @@ type Send = (path: string, call: Call) => Promise<Result>;
 export interface KeyedAppendOptions extends AppendOptions {
   /** The stream stores only the first append with this key, whichever client sends it. */
   key?: string;
+  /** The append fails with status 412 unless the stream ends at this offset. An empty one ends at `-1`. */
+  ifOffset?: string;
   /** @deprecated Ignored, as by the official client. Use `key`. */
   producerId?: string;
   /** @deprecated Ignored, as by the official client. Use `key`. */
@@ -63,21 +66,25 @@ export function openStream({ transport, producers }: Writing, url: string, optio
       open(bound(send, session), { warnOnHttp: false }).append(data, fields);
   const stream: Stream = open(sendPlain);
   const active = new RequestSet<Appends>();
-  const defaultType = "contentType" in options ? options.contentType : "application/json";
+  let defaultType = "contentType" in options ? options.contentType : "application/json";
 
-  function queueFor(key: string | undefined, shared: AppendQueue): AppendQueue {
-    if (key === undefined && options.batching !== false) return shared;
-    // A key must cover only its own append.
-    const append = key === undefined ? undefined : { id: producerIdOf(key), epoch: 0, seq: 0 };
-    return new AppendQueue(
-      poster(append ? (path, call) => producers.sendRequest(path, append, call) : sendPlain),
-      options.signal,
-    );
+  function queueFor(key: string | undefined, condition: string | undefined, shared: AppendQueue): AppendQueue {
+    if (key === undefined && condition === undefined && options.batching !== false) return shared;
+    // A key or a condition must cover only its own append. A conditional one is never sent without a producer, because
+    // its retry would conflict with its first attempt.
+    const id = key === undefined ? condition && randomId() : producerIdOf(key);
+    const append = id === undefined ? undefined : { id, epoch: 0, seq: 0 };
+    const send: Send = (path, call) => {
+      const headers = new Headers(call.init?.headers);
+      if (condition) headers.set("if-match", condition);
+      return append ? producers.sendRequest(path, append, { ...call, init: { ...call.init, headers } }) : sendPlain(path, call);
+    };
+    return new AppendQueue(poster(send), options.signal);
   }
 
   /** Waits for the appends so far, and returns a handle for a write that must not overtake them. */
   async function afterAppends(signal: AbortSignal | undefined): Promise<DurableStream> {
-    const handle = open(bound(sendPlain, transport.session), { warnOnHttp: false });
+    const handle = open(bound(sendPlain, transport.session), { warnOnHttp: false, contentType: defaultType });
     handle.contentType = stream.contentType;
     const unsettled = [...active].flatMap((appends) => [...appends.unsettled]);
     // After an abort, the official client reports it in its own way.
@@ -85,8 +92,15 @@ export function openStream({ transport, producers }: Writing, url: string, optio
     return handle;
   }
 
+  const create = stream.create.bind(stream);
+  stream.create = async (given) => {
+    await create(given);
+    defaultType = stream.contentType;
+    return stream;
+  };
   stream.append = async (body, given) => {
     const { key, contentType, seq, signal } = given ?? {};
+    const condition = given && "ifOffset" in given ? conditionOf(given.ifOffset) : undefined;
     const fields = {
       contentType: contentType ?? defaultType ?? stream.contentType,
       seq,
@@ -99,7 +113,7 @@ export function openStream({ transport, producers }: Writing, url: string, optio
       queue: new AppendQueue(poster(sendPlain), options.signal),
       unsettled: new Set(),
     }));
-    const stored = queueFor(key, appends.queue).append(data, fields);
+    const stored = queueFor(key, condition, appends.queue).append(data, fields);
     appends.unsettled.add(stored);
     return stored.finally(() => {
       appends.unsettled.delete(stored);
@@ -131,6 +145,12 @@ function requireData(body: unknown): Data {
   throw new TypeError(
     `append() takes a string or a Uint8Array, not ${type}; for a JSON stream, pass JSON.stringify(value)`,
   );
+}
+
+/** The `If-Match` of an append. `undefined` is an error, because it would silently remove the condition. */
+function conditionOf(offset: unknown): string {
+  if (typeof offset === "string" && /^(-1|\d+(~\d+)?)$/.test(offset)) return `"${offset}"`;
+  throw new TypeError(`ifOffset must be an offset such as message.next, or "-1" for an empty stream, not ${String(offset)}`);
 }
 
 /** The Python client derives the same id. */

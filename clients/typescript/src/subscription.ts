@@ -1,5 +1,5 @@
 // Creates and controls a subscription. Fields have the names of the HTTP API.
-import { hasCode, unsupported } from "./error.js";
+import { hasCode } from "./error.js";
 import { Lifecycle } from "./lifecycle.js";
 import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
@@ -21,11 +21,12 @@ export interface SubscriptionConfig extends SubscriptionSettings {
   pattern?: string;
   streams?: string[];
   wake_stream?: string;
-  /** `earliest`: existing data is pending too. */
-  start?: "now" | "earliest";
-  /** `fork_offset`: the messages that a fork inherits are not pending. Default: `earliest`. */
+  /** `earliest`: the messages that exist already are handled too. `now`: they never are. */
+  start: "now" | "earliest";
+  /** `earliest`: the messages that a fork inherits are handled again. Default: `fork_offset`. */
   fork_start?: "earliest" | "fork_offset";
   wake_on_close?: boolean;
+  start_paused?: boolean;
 }
 
 export interface StreamStatus {
@@ -48,6 +49,10 @@ export interface SubscriptionStatus {
   [field: string]: unknown;
 }
 
+/** The protocol has the server ignore any other, so a misspelled one would have no effect. */
+const FIELDS = `type pattern streams wake_stream webhook start fork_start wake_on_close start_paused
+  lease_ttl_ms concurrency max_streams max_attempts description`.split(/\s+/);
+
 /** Workers read only new wake events. */
 const WAKE_STREAM = { headers: { "stream-retention-age": "3600" } };
 
@@ -64,7 +69,12 @@ export class Subscription {
 
   /** Succeeds also if it exists with this configuration. Creates a missing wake stream, if the access token may. */
   async create(config: SubscriptionConfig): Promise<this> {
-    const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start, fork_start, wake_on_close } = config;
+    const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start } = config;
+    const unknown = Object.keys(config).find((name) => !FIELDS.includes(name));
+    if (unknown) throw new TypeError(`a subscription has no option ${unknown}; it has ${FIELDS.join(", ")}`);
+    if (start !== "now" && start !== "earliest") {
+      throw new TypeError('start must be "earliest", to handle the messages that exist already, or "now", to skip them');
+    }
     if (wake_stream) {
       const call = { retryMs: this.#transport.retryMs, signal: this.#signal };
       await new Lifecycle(sendAlone(this.#transport), wake_stream)
@@ -73,11 +83,7 @@ export class Subscription {
           if (!hasCode(error, "stream_exists", "forbidden")) throw error;
         });
     }
-    const response = await this.#request("PUT", "", { ...config, type });
-    const created = (await response.json()) as SubscriptionConfig;
-    if (start === "earliest" && created.start !== start) throw unsupported("start");
-    if (fork_start === "fork_offset" && created.fork_start !== fork_start) throw unsupported("fork_start", "0.5.0");
-    if (wake_on_close && !created.wake_on_close) throw unsupported("wake_on_close");
+    await this.#request("PUT", "", { ...config, type });
     return this;
   }
 

@@ -33,7 +33,7 @@ export interface HoldfastOptions {
   batchIntervalMs?: number;
   /** Called with each failure that is followed by a retry. Default: long retries go to `console.warn`. */
   onRetry?: (error: HoldfastError) => void;
-  /** Replaces the global `fetch`, for example to set `credentials`. */
+  /** Replaces undici in Node.js, and the global `fetch` elsewhere, for example to set `credentials`. */
   fetch?: typeof fetch;
 }
 

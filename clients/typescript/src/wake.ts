@@ -208,6 +208,7 @@ async function* readPending<T>(
   { onClose, onError = logError }: Handling<T>,
   signal: AbortSignal,
 ): AsyncGenerator<Step<T>, void> {
+  // The offsets in a wake of 0.6.0 do not name their incarnation.
   const qualified = (offset: string) => (incarnation ? `${offset}~${incarnation}` : offset);
   const call = { signal, persistent: true, interruptible: true, retryMs: transport.retryMs };
   const before = qualified(tail_offset);

@@ -101,7 +101,7 @@ pub(super) async fn preview(
 
 /// The size of a stream, as the end of a sentence. Only the offsets of Holdfast count bytes.
 fn extent(headers: &HeaderMap) -> Option<String> {
-    let offset = |name| header(headers, name)?.parse::<u64>().ok();
+    let offset = |name| node::stream::byte_offset(header(headers, name)?);
     header(headers, "stream-incarnation")?;
     let len = offset("stream-next-offset")?.checked_sub(offset("stream-earliest-offset").unwrap_or(0))?;
     Some(format!(", which has {}", counted(len, "byte")))

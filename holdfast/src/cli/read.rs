@@ -5,11 +5,11 @@
 //! have been trimmed meanwhile. A snapshot can be replaced, so it is printed only when it is complete.
 
 use http::HeaderMap;
+use node::stream::{Offset, PrintedOffset, byte_offset};
 
 use super::{
     client::{Server, header, is_json, is_true, next_chunk},
     failure::Failure,
-    manage,
     printer::Printer,
     retry::Retry,
     source::Position,
@@ -35,30 +35,11 @@ pub(super) async fn catch_up(
     }
 }
 
-/// Warns if the response to a read from the beginning omits trimmed data that a snapshot covers.
-async fn warn_of_snapshot(
-    server: &Server,
-    position: &Position,
-    headers: &HeaderMap,
-    printer: &mut Printer<'_>,
-) -> Result<(), Failure> {
-    let start = header(headers, "stream-offset").and_then(|start| start.parse::<u64>().ok());
-    if position.offset == "-1" && start > Some(0) {
-        let head = manage::head(server, position.target(), printer.io).await?;
-        if head.headers().contains_key("stream-snapshot-offset") {
-            printer
-                .io
-                .warn("the beginning of this stream is only in its snapshot: read it with --offset snapshot");
-        }
-    }
-    Ok(())
-}
-
-/// The byte position at which a response begins, if its headers say so.
-fn first_byte(headers: &HeaderMap) -> Option<u64> {
-    let next = header(headers, "stream-next-offset").filter(|next| next.len() == 20 && !is_json(headers))?;
-    let len: u64 = header(headers, "content-length")?.parse().ok()?;
-    next.parse::<u64>().ok()?.checked_sub(len)
+/// The offset so many bytes after the start of a response, if its headers say where that is.
+fn offset_after(headers: &HeaderMap, bytes: usize) -> Option<String> {
+    let start = byte_offset(header(headers, "stream-offset").filter(|_| !is_json(headers))?)?;
+    let token = header(headers, "stream-incarnation")?.parse().ok();
+    Some(PrintedOffset(Offset(start + bytes as u64), token).to_string())
 }
 
 /// Prints one response from `position`, and resumes it where it breaks off.
@@ -76,7 +57,6 @@ async fn print_response(
                 let (head, mut body) = response.into_parts();
                 printer.check_support(&head.headers)?;
                 position.bind(&head.headers);
-                warn_of_snapshot(server, position, &head.headers, printer).await?;
                 let is_snapshot = position.offset == "snapshot" && head.headers.contains_key("stream-snapshot-offset");
                 let json = is_json(&head.headers);
                 let (mut whole, mut skip) = (Vec::new(), printed);
@@ -103,8 +83,8 @@ async fn print_response(
                         Err(failure) => break failure,
                     }
                 };
-                if let Some(first) = first_byte(&head.headers).filter(|_| printed > 0) {
-                    (position.offset, printed) = (format!("{:020}", first + printed as u64), 0);
+                if let Some(offset) = offset_after(&head.headers, printed).filter(|_| printed > 0) {
+                    (position.offset, printed) = (offset, 0);
                 }
                 failure
             }

@@ -17,7 +17,7 @@ const EXAMPLES: [(&str, &str); 10] = [
     (
         "subscription create",
         "holdfast stream create wake/jobs -t json --retention-age 1h\n  \
-         holdfast subscription create jobs --pattern 'chat/*' --wake-stream wake/jobs",
+         holdfast subscription create jobs --pattern 'chat/*' --wake-stream wake/jobs --start earliest",
     ),
     (
         "token create",

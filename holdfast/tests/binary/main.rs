@@ -18,6 +18,8 @@ mod paths;
 mod privacy;
 mod recovery;
 mod restore;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod stalled_disk;
 mod stderr;
 mod temporary;
 mod traces;

@@ -28,7 +28,7 @@ pub use task::{
 };
 pub use tcp::{TcpListener, TcpStream};
 pub use time::{Elapsed, Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
-pub use tokio_backend::{block_on, block_on_and_shut_down};
+pub use tokio_backend::{block_on, block_on_and_shut_down, stand_aside};
 
 former_names!(rt);
 

@@ -5,7 +5,10 @@ use std::ops::{Deref, DerefMut};
 use std::panic::Location;
 use std::sync::{LockResult, PoisonError, TryLockError, TryLockResult};
 
-use super::engine;
+use super::{engine, stand_aside};
+
+/// How often [`Mutex::acquire_slow`] tries a lock before it counts as held for long.
+const TRIES: u32 = 64;
 
 /// As [`std::sync::Mutex`].
 #[derive(Default)]
@@ -37,7 +40,24 @@ impl<T: ?Sized> Mutex<T> {
     /// As [`Mutex::acquire`], with a label that tells a simulator what the lock is taken for.
     #[track_caller]
     pub fn acquire_as(&self, label: &'static str) -> MutexGuard<'_, T> {
-        self.lock_as(Some(label)).unwrap_or_else(PoisonError::into_inner)
+        self.lock_as(Some(label), std::sync::Mutex::lock).unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// As [`Mutex::acquire_as`], for a lock whose holder may be waiting for a disk: a long wait [stands aside](stand_aside). Not for
+    /// use in a waker, which the runtime may call while it cannot hand over its tasks.
+    #[track_caller]
+    pub fn acquire_slow(&self, label: Option<&'static str>) -> MutexGuard<'_, T> {
+        let locked = self.lock_as(label, |mutex| {
+            for _ in 0..TRIES {
+                match mutex.try_lock() {
+                    Ok(guard) => return Ok(guard),
+                    Err(TryLockError::Poisoned(poisoned)) => return Err(poisoned),
+                    Err(TryLockError::WouldBlock) => std::thread::yield_now(),
+                }
+            }
+            stand_aside(|| mutex.lock())
+        });
+        locked.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// As [`Mutex::acquire`], but reports poisoning.
@@ -46,11 +66,11 @@ impl<T: ?Sized> Mutex<T> {
     /// As [`std::sync::Mutex::lock`]: a thread panicked while it held the lock.
     #[track_caller]
     pub fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
-        self.lock_as(None)
+        self.lock_as(None, std::sync::Mutex::lock)
     }
 
     #[track_caller]
-    fn lock_as(&self, label: Option<&'static str>) -> LockResult<MutexGuard<'_, T>> {
+    fn lock_as<'a>(&'a self, label: Option<&'static str>, lock: impl FnOnce(&'a std::sync::Mutex<T>) -> LockResult<std::sync::MutexGuard<'a, T>>) -> LockResult<MutexGuard<'a, T>> {
         let told = Told::of_this_thread();
         if let Some(engine) = &told.0 {
             engine.before_acquisition(engine::Acquisition {
@@ -61,7 +81,7 @@ impl<T: ?Sized> Mutex<T> {
             });
             engine.after_lock();
         }
-        match self.0.lock() {
+        match lock(&self.0) {
             Ok(guard) => Ok(MutexGuard { guard, _told: told }),
             Err(poisoned) => Err(PoisonError::new(MutexGuard {
                 guard: poisoned.into_inner(),

@@ -101,6 +101,16 @@ pub(super) fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'sta
     tokio::task::spawn_blocking(work)
 }
 
+/// Runs a call that blocks, in place. If this is a worker of the runtime, another thread takes over its other tasks first.
+///
+/// For synchronous code that only rarely waits for a disk. Other code uses [`blocking`](super::blocking).
+pub fn stand_aside<T>(work: impl FnOnce() -> T) -> T {
+    match tokio::runtime::Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
 pub(super) fn offload<T: Send + 'static>(future: BoxFuture<'static, T>) -> JoinHandle<T> {
     let runtime = tokio::runtime::Handle::current();
     tokio::task::spawn_blocking(move || runtime.block_on(future))

@@ -10,6 +10,7 @@ use net::rt::{Instant, Quantum};
 use node_dataplane::service::{ReadError, ReadFailure, view::View};
 use node_model::ids::GroupId;
 use node_model::stream::{
+    IncarnationToken,
     StreamName,
     subscription::{BATCH_MAX, Link, PageCursor, SnapshotEntry, Subscription, SubscriptionId, SubscriptionRefusal},
 };
@@ -87,6 +88,11 @@ impl Subscriptions {
             streams: page.streams.into_values().collect(),
             key_id,
         })
+    }
+
+    /// The tokens for the offsets of these entries.
+    pub async fn identify(&self, entries: &[SnapshotEntry]) -> Vec<Option<IncarnationToken>> {
+        self.router.identify(entries).await
     }
 
     /// A page of the streams that match a subscription's pattern, and the name after which the next page begins.

@@ -30,6 +30,8 @@ pub struct NewSubscription {
     pub config: Config,
     pub limits: PoolLimits,
     pub triggers: Triggers,
+    /// Whether the client has not said where forks start.
+    pub has_default_fork_start: bool,
     pub starts_paused: bool,
     /// The explicit streams.
     pub streams: Vec<StreamName>,
@@ -54,7 +56,8 @@ impl Subscriptions {
         let NewSubscription {
             config,
             limits,
-            triggers,
+            mut triggers,
+            has_default_fork_start,
             starts_paused,
             streams,
             base_url,
@@ -72,6 +75,9 @@ impl Subscriptions {
             self.sender.check_url(url)?;
         }
         self.require_upgrade().await?;
+        if has_default_fork_start {
+            triggers.skips_inherited = self.skips_inherited_by_default(id, deadline).await?;
+        }
         if triggers.skips_inherited {
             self.require("subscriptions with fork_start", LOG_FORMAT_ATTEMPTS)
                 .await?;
@@ -131,6 +137,18 @@ impl Subscriptions {
         let activated = self.activate(id, incarnation, deadline).await;
         self.conclude(id, activated, deadline).await?;
         Ok(is_new)
+    }
+
+    /// A new subscription skips what forks inherit. One that exists keeps its setting, so that its creation can be repeated.
+    async fn skips_inherited_by_default(&self, id: &SubscriptionId, deadline: Instant) -> Result<bool, SubscriptionError> {
+        if self.require("fork_start", LOG_FORMAT_ATTEMPTS).await.is_err() {
+            return Ok(false);
+        }
+        match self.router.subscription(id, deadline).await {
+            Ok(row) => Ok(row.triggers().skips_inherited),
+            Err(SubscriptionError::Refused(_)) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// Installs the first watches of a subscription. Returns the limit for which it was rolled back, if it was.

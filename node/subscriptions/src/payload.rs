@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use node_model::stream::{
-    IncarnationToken, StreamName,
+    IncarnationToken, PrintedOffset, StreamName,
     subscription::{
         BadRequest, DELAY_MS_MAX, Disposition, ERROR_BYTES_MAX, SnapshotEntry, StreamFailure, SubscriptionId, WakeView,
     },
@@ -22,8 +22,6 @@ pub struct StreamInfo {
     tail_offset: String,
     has_pending: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    incarnation: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     attempt: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     closed: bool,
@@ -35,10 +33,9 @@ impl StreamInfo {
         let info = |(entry, token): (&SnapshotEntry, Option<IncarnationToken>)| Self {
             path: entry.stream.path(),
             link_type: if entry.is_explicit { "explicit" } else { "glob" },
-            acked_offset: entry.acked.to_string(),
-            tail_offset: entry.tail.to_string(),
+            acked_offset: PrintedOffset(entry.acked, token).to_string(),
+            tail_offset: PrintedOffset(entry.tail, token).to_string(),
             has_pending: entry.is_pending(),
-            incarnation: token.map(|token| token.to_string()),
             attempt: entry.details.map(|details| u64::from(details.failures) + 1),
             closed: entry.is_closed(),
         };
@@ -226,10 +223,9 @@ mod tests {
             "streams": [{
                 "path": "chat",
                 "link_type": "glob",
-                "acked_offset": "00000000000000000002",
-                "tail_offset": "00000000000000000010",
+                "acked_offset": "00000000000000000002~4503599627370496",
+                "tail_offset": "00000000000000000010~4503599627370496",
                 "has_pending": true,
-                "incarnation": "4503599627370496",
             }],
             "callback_url": "https://example.com/v1/stream/__ds/subscriptions/a%2Fb%20%3F-1/callback",
             "callback_token": "token",

@@ -16,7 +16,7 @@ use node_dataplane::service::{
 };
 use node_model::ids::GroupId;
 use node_model::stream::{
-    Command, IncarnationToken, Outcome, StreamName, StreamRow, group_of,
+    Command, IncarnationToken, Offset, Outcome, StreamName, StreamRow, group_of,
     subscription::{
         Action, Link, Observation, PoolAction, SnapshotEntry, StreamTail, Subscription, SubscriptionId, SubscriptionOp,
         SubscriptionOutcome, SubscriptionRefusal,
@@ -236,8 +236,8 @@ impl Router {
             .collect()
     }
 
-    /// The token of each incarnation that a wake lists. It never changes, so any replica that knows the incarnation will do.
-    /// `None` for an idle link to a missing stream, or if no such replica responds.
+    /// The token of the incarnation of each entry. It never changes, so any replica that knows the incarnation will do.
+    /// `None` for a link to a missing stream in which nothing has happened, or if no such replica responds.
     pub(super) async fn identify(&self, entries: &[SnapshotEntry]) -> Vec<Option<IncarnationToken>> {
         let mut tokens = vec![None; entries.len()];
         let mut unknown: Vec<usize> = (0..entries.len()).collect();
@@ -259,7 +259,7 @@ impl Router {
                     _ => None,
                 };
             }
-            unknown.retain(|at| tokens[*at].is_none() && entries[*at].is_pending());
+            unknown.retain(|at| tokens[*at].is_none() && (entries[*at].is_pending() || entries[*at].tail > Offset(0)));
             if unknown.is_empty() {
                 break;
             }

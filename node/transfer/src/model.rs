@@ -167,7 +167,7 @@ impl From<&StreamState> for StreamInfo {
 }
 
 pub(super) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
-    header(headers, name)?.parse().ok()
+    node::stream::byte_offset(header(headers, name)?)
 }
 
 /// Adds a header if it has a value.

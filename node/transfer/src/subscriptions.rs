@@ -78,7 +78,7 @@ impl Position {
     }
 
     fn acked(&self) -> Option<u64> {
-        self.acked_offset.parse().ok()
+        node::stream::byte_offset(&self.acked_offset)
     }
 
     fn stream(&self) -> Option<StreamName> {

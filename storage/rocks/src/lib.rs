@@ -9,6 +9,7 @@
 
 mod erase;
 mod files;
+mod reads;
 mod recent;
 mod replacement;
 mod replay;
@@ -27,7 +28,7 @@ use std::{
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBRawIterator, ErrorKind, FlushOptions, LogLevel, ReadOptions, WriteBatch,
+    BlockBasedOptions, Cache, DB, ErrorKind, FlushOptions, LogLevel, ReadOptions, WriteBatch,
     WriteOptions, properties,
 };
 use storage::{
@@ -39,7 +40,7 @@ pub use self::{
     files::has_index,
     salvage::{Tables, link_intact_tables},
 };
-use self::{recent::Recent, replay::ReplayBuffer, view::SnapshotView};
+use self::{reads::{cached_first, scan, within}, recent::Recent, replay::ReplayBuffer, view::SnapshotView};
 
 /// A file is compacted at once if so many of [`TOMBSTONE_WINDOW`] consecutive entries are tombstones. Otherwise deleted rows would keep
 /// their space, and slow down scans, until unrelated writes cause a compaction.
@@ -381,42 +382,6 @@ impl Drop for RocksIndex {
     }
 }
 
-/// The bounds of an iterator.
-fn within(from: &[u8], to: &[u8]) -> ReadOptions {
-    let mut bounds = ReadOptions::default();
-    bounds.set_iterate_lower_bound(from);
-    bounds.set_iterate_upper_bound(to);
-    bounds
-}
-
-/// The first `limit` pairs of an iterator.
-fn page(mut iterator: DBRawIterator<'_>, limit: usize) -> io::Result<Page> {
-    if limit == 0 {
-        return Ok(Vec::new());
-    }
-    // One allocation for all pairs, with the end of each key and each value.
-    let (mut page, mut ends) = (Vec::new(), Vec::new());
-    iterator.seek_to_first();
-    while let Some((key, value)) = iterator.item() {
-        page.extend_from_slice(key);
-        let key_end = page.len();
-        page.extend_from_slice(value);
-        ends.push((key_end, page.len()));
-        if ends.len() == limit {
-            break;
-        }
-        iterator.next();
-    }
-    // After an error an iterator looks like one at its end.
-    iterator.status().map_err(io_error("scan the index"))?;
-    let (page, mut at) = (Bytes::from(page), 0);
-    let row = |(key_end, end)| {
-        let start = std::mem::replace(&mut at, end);
-        (page.slice(start..key_end), page.slice(key_end..end))
-    };
-    Ok(ends.into_iter().map(row).collect())
-}
-
 impl Index for RocksIndex {
     fn write(&self, batch: Batch) -> io::Result<()> {
         let mut writes = self.writes();
@@ -449,7 +414,7 @@ impl Index for RocksIndex {
         }
         drop(writes);
         let db = self.db()?;
-        let found = db.get_pinned(key).map_err(io_error("read the index"))?;
+        let found = cached_first("read the index", |options| db.get_pinned_opt(key, &options))?;
         Ok(found.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -461,7 +426,8 @@ impl Index for RocksIndex {
         let is_written = !writes.recent.touches(from, to) && !writes.in_flight.touches(from, to);
         drop(writes);
         if is_written {
-            return page(self.db()?.raw_iterator_opt(within(from, to)), limit);
+            let db = self.db()?;
+            return scan(|options| db.raw_iterator_opt(options), from, to, limit);
         }
         let writer = self.writer();
         let unwritten = self.unwritten(&writer)?;
@@ -469,7 +435,7 @@ impl Index for RocksIndex {
         let snapshot = db.snapshot();
         drop(writer);
         unwritten.laid_over(from, to, limit, |from, to, limit| {
-            page(snapshot.raw_iterator_opt(within(from, to)), limit)
+            scan(|options| snapshot.raw_iterator_opt(options), from, to, limit)
         })
     }
 
@@ -477,9 +443,12 @@ impl Index for RocksIndex {
         if from >= to {
             return Ok(Vec::new());
         }
-        let mut uncached = within(from, to);
-        uncached.fill_cache(false);
-        page(self.db()?.raw_iterator_opt(uncached), limit)
+        let db = self.db()?;
+        let uncached = |mut options: ReadOptions| {
+            options.fill_cache(false);
+            db.raw_iterator_opt(options)
+        };
+        scan(uncached, from, to, limit)
     }
 
     fn verify_files(&self) -> io::Result<()> {
@@ -513,13 +482,14 @@ impl Index for RocksIndex {
         drop(writer);
         let mut stored = None;
         for (from, to) in unwritten.uncovered(from, to).into_iter().rev() {
-            let mut iterator = snapshot.raw_iterator_opt(within(from, to));
-            iterator.seek_to_last();
-            while iterator.key().is_some_and(|key| unwritten.get(key).is_some()) {
-                iterator.prev();
-            }
-            stored = iterator.item().map(owned);
-            iterator.status().map_err(io_error("scan the index"))?;
+            stored = cached_first("scan the index", |options| {
+                let mut iterator = snapshot.raw_iterator_opt(within(options, from, to));
+                iterator.seek_to_last();
+                while iterator.key().is_some_and(|key| unwritten.get(key).is_some()) {
+                    iterator.prev();
+                }
+                iterator.status().map(|()| iterator.item().map(owned))
+            })?;
             if stored.is_some() {
                 break;
             }

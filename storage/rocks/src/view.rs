@@ -8,10 +8,10 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use rocksdb::{DB, ReadOptions};
+use rocksdb::DB;
 use storage::index::{Page, View};
 
-use super::{page, recent::Recent, within};
+use super::{reads, recent::Recent};
 
 /// A consistent snapshot of all rows: those of RocksDB, and the changes that it has not taken.
 pub(crate) struct SnapshotView {
@@ -20,10 +20,13 @@ pub(crate) struct SnapshotView {
     unwritten: Recent,
 }
 
+/// The bounds and the limit of a scan.
+type Request = (Vec<u8>, Vec<u8>, usize);
+
 /// The arguments of a scan, and its result.
 #[derive(Default)]
 struct Exchange {
-    request: Option<(ReadOptions, usize)>,
+    request: Option<Request>,
     response: Option<io::Result<Page>>,
 }
 
@@ -37,7 +40,8 @@ impl SnapshotView {
             let scan = |_: &mut Context<'_>| {
                 let mut exchange = lock(&shared);
                 let request = exchange.request.take();
-                exchange.response = request.map(|(range, limit)| page(snapshot.raw_iterator_opt(range), limit));
+                let open = |options| snapshot.raw_iterator_opt(options);
+                exchange.response = request.map(|(from, to, limit)| reads::scan(open, &from, &to, limit));
                 Poll::Pending
             };
             poll_fn(scan).await
@@ -51,7 +55,7 @@ impl SnapshotView {
         view
     }
 
-    fn poll(&self, request: Option<(ReadOptions, usize)>) -> Option<io::Result<Page>> {
+    fn poll(&self, request: Option<Request>) -> Option<io::Result<Page>> {
         let mut scanner = lock(&self.scanner);
         lock(&self.exchange).request = request;
         let _pending = scanner.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -62,7 +66,7 @@ impl SnapshotView {
 impl View for SnapshotView {
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> io::Result<Page> {
         self.unwritten.laid_over(from, to, limit, |from, to, limit| {
-            let response = self.poll(Some((within(from, to), limit)));
+            let response = self.poll(Some((from.to_vec(), to.to_vec(), limit)));
             response.expect("each poll with a request yields a response")
         })
     }

@@ -22,7 +22,7 @@ use crate::{
     disk::{Disk, File, FileIdentity, Fut, Space},
     local::{
         folders::{UNSUPPORTED, create_durably, entries},
-        read::{read_cached, read_up_to},
+        read::{keep_access_time, read_cached, read_up_to},
     },
 };
 
@@ -110,6 +110,7 @@ impl LocalDisk {
             .write(self.lock.is_some())
             .create_new(create)
             .open(path)?;
+        keep_access_time(&file);
         Ok(Arc::new(LocalFile {
             file,
             preallocated: AtomicU64::new(0),

@@ -30,6 +30,14 @@ pub(super) fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Byt
     Ok(buffer.into())
 }
 
+/// Keeps the reads of a file from updating its access time, which waits for the journal of the file system. Only its owner may.
+pub(super) fn keep_access_time(file: &File) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fcntl_setfl(file, rustix::fs::OFlags::NOATIME);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 /// Reads exactly `len` bytes at `offset`, if all of them are in the page cache. Never waits for the disk.
 #[cfg(target_os = "linux")]
 pub(super) fn read_cached(file: &File, offset: u64, len: usize) -> Option<Bytes> {
@@ -53,7 +61,7 @@ pub(super) fn open_cached(path: &Path) -> Option<File> {
 
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
     let opened = openat2(CWD, path, flags, Mode::empty(), ResolveFlags::CACHED);
-    opened.ok().map(File::from)
+    opened.ok().map(File::from).inspect(keep_access_time)
 }
 
 /// Other systems cannot tell whether a read would wait.

@@ -23,6 +23,7 @@ from ._finish_reasons import require_finished
 from ._job import Job
 from ._loops import AsyncFollow, AsyncHistory, Follow, History
 from ._positions import Position, Update
+from ._request import Response
 from ._stream import AsyncStream, StreamInfo
 from ._subscription import AsyncSubscription
 from ._webhook import Webhook
@@ -58,6 +59,7 @@ __all__ = [
     "Position",
     "QuestionContext",
     "Receipt",
+    "Response",
     "RetryLater",
     "Stream",
     "StreamClosed",

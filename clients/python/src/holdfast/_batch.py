@@ -5,7 +5,7 @@ import json
 import time
 from collections.abc import Iterator, Mapping, Sequence
 
-import httpx
+import aiohttp
 
 from ._call import Call, Reply, is_outage, may_be_executed
 from ._errors import UNEXPECTED_RESPONSE, HoldfastError, error_of
@@ -60,7 +60,7 @@ def parse_results(lines: bytes, items: Sequence[T]) -> Iterator[tuple[T, Reply |
                 result = Reply(status, headers) if status < 300 else error_of(PATH, status, headers, line)
                 yield items[line["index"]], result
     except (ValueError, LookupError, TypeError) as error:
-        raise httpx.DecodingError(f"a result is malformed: {error!r}") from None
+        raise aiohttp.ClientPayloadError(f"a result is malformed: {error!r}") from None
 
 
 class Support:

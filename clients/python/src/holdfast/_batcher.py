@@ -13,14 +13,14 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-import httpx
+import aiohttp
 
 from . import _batch
 from ._call import FOREVER, Call, Reply, may_be_executed
 from ._cluster import Cluster
 from ._errors import HoldfastError, Unavailable
 from ._pacing import PIPELINE_DEPTH, ClockPacing, Clocks, LoadPacing, read_clocks
-from ._request import Response
+from ._request import Response, chunks
 from ._runtime import io_loop, spawn
 from ._tokens import Token
 from ._wire import JSON, QUALIFIED
@@ -236,7 +236,7 @@ class Batcher:
         lane.requests.remove(request)
         if lane is self._prompt:
             self._pacing.record_round_trip(time.monotonic() - request.started_at, len(request.writes))
-        # Such as an exception of an instrumented httpx. No caller may be left waiting.
+        # Such as an exception of an instrumented aiohttp. No caller may be left waiting.
         error = None if request.task.cancelled() else request.task.exception()
         if isinstance(error, Exception):
             for write in request.writes:
@@ -279,7 +279,7 @@ class Batcher:
         async def consume(response: Response) -> None:
             nonlocal redirect
             rest = b""
-            async for chunk in response.aiter_bytes():
+            async for chunk in chunks(response):
                 lines, _, rest = (rest + chunk).rpartition(b"\n")
                 for write, result in _batch.parse_results(lines, sent):
                     if isinstance(result, HoldfastError) and result.code == "not_leader":
@@ -287,7 +287,7 @@ class Batcher:
                     else:
                         write.settle(result)
             if not redirect and any(write.on_done for write in sent):
-                raise httpx.ReadError("the response has ended before its last result")
+                raise aiohttp.ClientPayloadError("the response has ended before its last result")
 
         assert lane.wait, "only a lane with a wait has batches"
         timeout = min(write.call.timeout or cluster.settings.timeout for write in writes)

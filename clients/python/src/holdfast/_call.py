@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-import httpx
+import aiohttp
 
 from ._errors import UNEXPECTED_RESPONSE, HoldfastError, OutcomeUnknown, Unavailable
 from ._node import Node
@@ -17,7 +17,7 @@ from ._tokens import Author, Token
 from ._wire import EVENT_STREAM, is_json, media_type
 
 FOREVER = math.inf
-_NOT_CONNECTED = (httpx.ConnectError, httpx.ConnectTimeout, httpx.ProxyError)
+_NOT_CONNECTED = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, aiohttp.ClientHttpProxyError)
 _LASTING = ("quota_exceeded", "disk_full", "not_implemented", "upgrade_unfinished", "client_overloaded")
 
 
@@ -105,7 +105,7 @@ def is_outage(error: HoldfastError | None) -> bool:
 
 
 def is_timeout(error: HoldfastError) -> bool:
-    return isinstance(error.__cause__, httpx.TimeoutException)
+    return isinstance(error.__cause__, asyncio.TimeoutError)
 
 
 def may_be_executed(error: HoldfastError) -> bool:

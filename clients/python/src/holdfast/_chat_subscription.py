@@ -1,29 +1,20 @@
 """Sets up the subscription that hands the questions of chats to workers or to a webhook."""
 
-from contextlib import suppress
-
 from ._call import Call
-from ._errors import AccessDenied, Conflict
+from ._errors import Conflict
 from ._subscription import AsyncSubscription
 from ._transport import Transport
-from ._wire import JSON, subscription_path
-from ._writes import Target
+from ._wire import subscription_path
 
 # Only with `max_attempts` does the server isolate a question that crashes its worker, which would otherwise use up the
 # attempts of that worker's other answers. The limit is never reached, because a parked chat would leave its answers
 # open. Webhooks get none: two restarts of their receiver would make all its answers wait for each other.
 WORKER_MAX_ATTEMPTS = 1_000_000
-# Workers read only new wake events.
-_WAKE_RETENTION = {"stream-retention-age": "3600"}
 
 
 async def subscribe_to_chats(transport: Transport, name: str, pattern: str, url: str | None) -> None:
     """Creates the subscription, or checks that the existing one is suitable. It never changes one."""
     wake_stream = None if url else f"wake/{name}"
-    if wake_stream:
-        # An operator may have created it with other options.
-        with suppress(AccessDenied, Conflict):
-            await Target(transport, wake_stream, JSON).create(None, None, _WAKE_RETENTION)
     try:
         await AsyncSubscription(transport, name).create(
             pattern=pattern,

@@ -9,7 +9,6 @@ from datetime import datetime
 from types import EllipsisType
 from typing import Any, overload
 
-import httpx
 from typing_extensions import Self, Unpack
 
 from ._attempts import JobAttempt
@@ -24,6 +23,7 @@ from ._loops import AsyncFollow, AsyncHistory, read_all
 from ._parts import is_prose
 from ._positions import Position, Update
 from ._reader import Reader
+from ._request import Response as HttpResponse
 from ._respond import Response, SingleAttempt
 from ._runtime import io_loop, run_async, running_loop, watch_shutdown
 from ._settings import Settings
@@ -225,7 +225,7 @@ class AsyncHoldfast(Client):
         headers: Mapping[str, str] | None = None,
         body: bytes | str | dict[str, Any] = b"",
         idempotent: bool | None = None,
-    ) -> httpx.Response:
+    ) -> HttpResponse:
         """Sends any request of the HTTP API, with the access token and failover. It raises an error response.
 
         `path` is percent-encoded, and a `dict` is sent as JSON. A request whose outcome is unknown is repeated only if

@@ -5,7 +5,8 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-import httpx
+import aiohttp
+from aiohttp.http import HttpProcessingError
 
 from ._call import (
     FOREVER,
@@ -210,9 +211,9 @@ class Cluster:
             call.prepare(token)
         try:
             result = await exchange(self.settings, self._nodes, node, call, token, self._confirm_urls)
-        except (httpx.LocalProtocolError, httpx.InvalidURL, UnicodeEncodeError) as error:
-            raise invalid(f"a header or the path of the request is invalid: {error}") from error
-        except (httpx.RequestError, OSError) as error:
+        except (aiohttp.InvalidURL, UnicodeEncodeError) as error:
+            raise invalid(f"the URL of the request or of its proxy is invalid: {type(error).__name__}") from error
+        except (aiohttp.ClientError, HttpProcessingError, OSError, asyncio.TimeoutError) as error:
             message = f"{node.url} is unreachable: {root_cause(error)}{node.proxy_hint}"
             raise Unavailable("unreachable", message) from error
         if isinstance(result, HoldfastError):

@@ -127,7 +127,7 @@ def error_of(url: str, status: int, headers: Mapping[str, str], body: Any) -> Ho
     default = InvalidRequest if 400 <= status < 429 else Unavailable
     error = (_BY_CODE.get(code) or _BY_STATUS.get(status) or default)(code, message)
     error.status = status
-    error.headers = dict(headers)
+    error.headers = {name.lower(): value for name, value in headers.items()}
     error.details = details
     return error
 

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
 
-import httpx
+import aiohttp
 
 from . import _json
 from ._call import FOREVER, Call, backoff, is_outage
 from ._cluster import Cluster
 from ._errors import InvalidRequest
 from ._positions import UNAVAILABLE, Item
-from ._request import Response
+from ._request import Response, chunks
 from ._runtime import Coro, Interrupted, cancel, spawn
 from ._wire import AS_MESSAGES, EventParser
 
@@ -89,7 +89,7 @@ class Events:
         async def consume(response: Response) -> None:
             nonlocal is_streaming, silent_ticks
             parser = EventParser()
-            async for chunk in response.aiter_bytes():
+            async for chunk in chunks(response):
                 silent_ticks = 0
                 for items in self._deliveries(parser.feed(chunk), is_streaming):
                     is_first = not is_streaming
@@ -159,7 +159,7 @@ class Events:
                     # The first event of a response determines where each stream starts.
                     is_streaming = True
                     yield self._parse(data)
-        except (InvalidRequest, httpx.DecodingError) as error:
+        except (InvalidRequest, aiohttp.ClientPayloadError) as error:
             failure = error
         if combined:
             yield _by_stream(combined)
@@ -170,7 +170,7 @@ class Events:
         try:
             items: list[Item] = _json.parse(data)
         except ValueError as error:
-            raise httpx.DecodingError(f"an event is not JSON: {error}") from None
+            raise aiohttp.ClientPayloadError(f"an event is not JSON: {error}") from None
         for item in items:
             if item.get("error") == UNAVAILABLE:
                 self._cluster.warn(UNAVAILABLE, f"waiting for {item['stream']!r}: {item.get('message')}")

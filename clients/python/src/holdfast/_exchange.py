@@ -1,18 +1,20 @@
 """One HTTP request to one node, and its response."""
 
+import asyncio
 import json
+import re
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
 from urllib.parse import quote, urlencode
 
-import httpx
+import aiohttp
+from yarl import URL
 
 from ._call import Call, is_success
-from ._connection import PIECE_BYTES
-from ._errors import HoldfastError, error_of
-from ._node import Node
-from ._request import Request, Response, as_httpx
+from ._errors import HoldfastError, error_of, require
+from ._node import PIECE_BYTES, Node
+from ._request import Request, Response, chunks, load
 from ._settings import Settings
 from ._tokens import Token
 from ._wire import JSON, encode, media_type, present
@@ -22,30 +24,33 @@ _MAX_REDIRECTS = 3
 _REDIRECTS = (301, 302, 303, 307, 308)
 # In bytes per second. It bounds the time for which a body may still be on its way after it has left this machine.
 _SLOWEST_LINK = 2000
+_HEADER_NAMES = re.compile(r"[-!#$%&'*+.^_`|~0-9a-z]*")
 
 
-async def _read_error(response: httpx.Response) -> HoldfastError:
+async def _read_error(request: Request, response: Response) -> HoldfastError:
     body = bytearray()
     if media_type(response.headers.get("content-type", "")) == JSON:
-        async for chunk in response.aiter_bytes():
+        async for chunk in chunks(response):
             body += chunk
             if len(body) > _MAX_ERROR_BYTES:
                 break
     parsed = None
     with suppress(ValueError, RecursionError):
         parsed = json.loads(body)
-    if response.request.method == "HEAD" and 400 <= response.status_code < 500:
-        parsed = {"error": {"code": "rejected", "message": f"HEAD {response.url.path} got {response.status_code}"}}
-    return error_of(str(response.url), response.status_code, response.headers, parsed)
+    if request.method == "HEAD" and 400 <= response.status_code < 500:
+        parsed = {"error": {"code": "rejected", "message": f"HEAD {URL(request.url).path} got {response.status_code}"}}
+    return error_of(request.url, response.status_code, response.headers, parsed)
 
 
 def root_cause(error: BaseException) -> str:
-    """httpx reports only "All connection attempts failed", and a timeout without any text."""
-    while not isinstance(error, httpx.TimeoutException | ssl.SSLError):
+    while not isinstance(error, asyncio.TimeoutError | ssl.SSLError):
         cause = error.__cause__ or error.__context__
         if not cause:
             break
-        error = getattr(cause, "exceptions", [cause])[0]
+        error = cause
+    # Its text has the URL of the proxy, which may have a password.
+    if isinstance(error, aiohttp.ClientHttpProxyError):
+        return f"the proxy has responded with {error.status} {error.message}"
     return f"{type(error).__name__} {error}".strip()
 
 
@@ -58,6 +63,9 @@ async def exchange(
     """
     headers = settings.headers | ({"authorization": f"Bearer {token.value}"} if token.value else {})
     headers |= {name.lower(): str(value) for name, value in present(call.headers).items()}
+    values = "".join(headers.values())
+    is_valid = _HEADER_NAMES.fullmatch("".join(headers)) and values.isascii() and values.isprintable()
+    require(is_valid, "a header of the request is invalid: names and values must be printable ASCII")
     body = call.body
     if isinstance(body, dict):
         headers["content-type"] = JSON
@@ -76,9 +84,9 @@ async def exchange(
     async def handle(response: Response) -> Response | HoldfastError:
         node.record_response()
         if not is_success(call, response):
-            return await _read_error(as_httpx(response))
+            return await _read_error(request, response)
         on_success()
-        await (call.consume(response) if call.consume else response.aread())
+        await (call.consume(response) if call.consume else load(response))
         return response
 
     for _ in range(_MAX_REDIRECTS):
@@ -99,6 +107,6 @@ def _redirect_of(url: str, error: HoldfastError) -> str | None:
     if not is_followed or error.status not in _REDIRECTS or "location" not in error.headers:
         return None
     try:
-        return str(httpx.URL(url).join(error.headers["location"]).copy_with(fragment=None))
-    except (httpx.InvalidURL, ValueError) as invalid:
-        raise httpx.RemoteProtocolError(f"the location of a redirect is invalid: {invalid}") from None
+        return str(URL(url, encoded=True).join(URL(error.headers["location"])).with_fragment(None))
+    except ValueError as invalid:
+        raise aiohttp.ClientPayloadError(f"the location of a redirect is invalid: {invalid}") from None

@@ -6,7 +6,6 @@ and `_inbox` lets the greenlets of the application wait for them.
 
 Those native threads never wait in gevent's hub for their next task. At its exit, Python ends a daemon thread by
 unwinding its stack. That of a greenlet, such as the hub, begins with overwritten frames, so the process would crash.
-httpx still passes through the hub when it reuses a connection, but only while a request is in flight.
 """
 
 import asyncio

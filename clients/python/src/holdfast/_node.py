@@ -5,54 +5,91 @@ import functools
 import os
 import socket
 import ssl
+import sys
 import time
 import urllib.request
-import weakref
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing, asynccontextmanager
-from types import FunctionType
+from contextlib import suppress
 
-import httpx
+import aiohttp
+import certifi
+from yarl import URL
 
-from ._connection import PIECE_BYTES, Connection
 from ._errors import invalid, require
-from ._request import DirectResponse, Request, Response
-from ._runtime import Coro, T, io_loop, spawn
+from ._request import Request, Response
+from ._runtime import Coro, T, spawn
 
-_MAX_IDLE = 128
-_INTERRUPTED = "another request has timed out"
-_default_tls = functools.cache(httpx.create_ssl_context)
+if sys.version_info >= (3, 11):
+    from asyncio import timeout
+else:
+    from async_timeout import timeout
+
+# The timeout applies to each piece of an upload.
+PIECE_BYTES = 32 << 10
+_IDLE_TIMEOUT = 5
+# The kernel would accept megabytes of an upload, which would then count as a wait for the response.
+_MAX_UNSENT_BYTES = 64 << 10
+
+
+class _Pool:
+    """A session that closes once it is retired, or has been idle for long, and its last request has ended."""
+
+    def __init__(self, tls: ssl.SSLContext | bool, cookies: aiohttp.CookieJar) -> None:
+        connector = aiohttp.TCPConnector(
+            ssl=tls,
+            limit=0,
+            keepalive_timeout=_IDLE_TIMEOUT,
+            # A new connection may be needed because a name has moved.
+            use_dns_cache=False,
+            resolver=aiohttp.ThreadedResolver(),
+            socket_factory=_new_socket,
+        )
+        self.session = aiohttp.ClientSession(connector=connector, cookie_jar=cookies, middlewares=[_never_repeat])
+        self.requests = 0
+        self.is_used = True
+        self.is_retired = False
+        self._check_use()
+
+    def _check_use(self) -> None:
+        if not (self.is_used or self.requests):
+            self.retire()
+            return
+        self.is_used = False
+        # The timer also keeps the session from being collected. In a forked child, that would close sockets of
+        # its parent.
+        self._timer = asyncio.get_running_loop().call_later(_IDLE_TIMEOUT, self._check_use)
+
+    def retire(self) -> asyncio.Task[None] | None:
+        """Returns the task that closes it, if no request remains."""
+        self.is_retired = True
+        if self.requests:
+            return None
+        self._timer.cancel()
+        return spawn(self.session.close())
 
 
 class Node:
-    """Sends a request over a direct connection, which is cheap, or with httpx if only that can do it."""
-
     def __init__(self, url: str, tls: ssl.SSLContext | None) -> None:
         try:
-            parsed = httpx.URL(url)
-        except (httpx.InvalidURL, TypeError, ValueError) as error:
+            parsed = URL(url)
+        except (TypeError, ValueError) as error:
             raise invalid(f"{url!r} is not a URL: {error}") from error
-        require(not parsed.userinfo, "a URL must not contain credentials; pass the access token as token")
+        require(
+            not (parsed.user or parsed.password), "a URL must not contain credentials; pass the access token as token"
+        )
         require(parsed.scheme in ("http", "https") and parsed.host, f"the URL {url!r} must begin with http(s)://HOST")
-        require(0 <= (parsed.port or 0) < 65_536, f"the URL {url!r} has an invalid port")
-        is_base = not (parsed.query or parsed.fragment or "/v1/stream" in parsed.path)
+        is_base = not (parsed.query_string or parsed.fragment or "/v1/stream" in parsed.path)
         require(is_base, f"the URL {url!r} must be that of a node, without /v1/stream or a query")
+        require(tls is None or isinstance(tls, ssl.SSLContext), "tls must be an ssl.SSLContext")
         self.url = str(parsed).rstrip("/")
         self.responded_at = 0.0
         self.silence = 0.0
         """How long callers have waited before they gave up, since the last response."""
         self._tls = tls
-        self._is_secure = parsed.scheme == "https"
         self._proxy_variable, self._proxy = _proxy_for(parsed)
-        self._host = parsed.raw_host.decode()
-        self._port = parsed.port or (443 if self._is_secure else 80)
-        self._authority = parsed.netloc.decode()
-        self._base_path = parsed.raw_path.decode().rstrip("/")
-        self._sets_cookies = False
-        self._idle_connections: list[Connection] = []
-        self._idle_clients: list[httpx.AsyncClient] = []
+        self._pool: _Pool | None = None
+        self._cookies: aiohttp.CookieJar | None = None
         self._interruptible: set[Callable[[], None]] = set()
-        weakref.finalize(self, _close_abandoned, self._idle_connections, os.getpid())
 
     @property
     def proxy_hint(self) -> str:
@@ -65,185 +102,131 @@ class Node:
 
     async def send(self, request: Request, handle: Callable[[Response], Coro[T]], is_interruptible: bool) -> T:
         """Passes the response to `handle`. An interruptible request fails as soon as `interrupt` is called."""
-        is_own = request.url.startswith(f"{self.url}/")
-        if self._proxy or self._sets_cookies or request.is_raw or not is_own or _is_httpx_instrumented():
-            return await self._run(self._send_with_httpx(request, handle), is_interruptible)
-        return await self._send_directly(request, handle, is_interruptible)
+        pool = self._open()
+        limit = timeout(None)
+        is_waiting = True
+        is_interrupted = False
+
+        def allow(seconds: float | None) -> None:
+            if is_waiting and not is_interrupted and not limit.expired():
+                limit.reschedule(None if seconds is None else asyncio.get_running_loop().time() + seconds)
+
+        def interrupt() -> None:
+            nonlocal is_interrupted
+            allow(0)
+            is_interrupted = True
+
+        pool.requests += 1
+        try:
+            async with limit:
+                if is_interruptible:
+                    self._interruptible.add(interrupt)
+                async with self._begin(pool.session, request, allow) as response:
+                    allow(None)
+                    return await handle(Response(response))
+        except asyncio.TimeoutError:
+            if is_interrupted:
+                raise aiohttp.ClientConnectionError("another request has timed out") from None
+            # The idle connections may be as dead as this one.
+            pool.is_retired = True
+            raise
+        finally:
+            is_waiting = False
+            self._interruptible.discard(interrupt)
+            pool.requests -= 1
+            pool.is_used = True
+            if pool.is_retired:
+                pool.retire()
+
+    def _begin(
+        self, session: aiohttp.ClientSession, request: Request, allow: Callable[[float | None], None]
+    ) -> aiohttp.client._RequestContextManager:
+        body = request.body
+        is_long = len(body) > PIECE_BYTES
+        return session.request(
+            request.method,
+            URL(request.url, encoded=not request.is_raw),
+            headers={**request.headers, "content-length": str(len(body))} if is_long else request.headers,
+            data=_pieces(body, request.timeout, allow) if is_long else body or None,
+            skip_auto_headers=() if "content-type" in request.headers else ["content-type"],
+            allow_redirects=False,
+            proxy=self._proxy,
+            timeout=_timeouts(request.timeout, request.read_timeout),
+        )
 
     def interrupt(self) -> None:
         for interrupt in self._interruptible:
             interrupt()
 
     async def close(self) -> None:
-        _close_all(self._idle_connections)
-        while self._idle_clients:
-            await self._idle_clients.pop().aclose()
+        """Requests in flight continue, and later ones get new connections."""
+        if closing := self._pool and self._pool.retire():
+            await closing
 
-    def _tls_context(self) -> ssl.SSLContext:
+    def _open(self) -> _Pool:
+        if self._pool and not self._pool.is_retired:
+            return self._pool
+        if self._proxy and not self._proxy.startswith(("http://", "https://")):
+            raise invalid(f"cannot connect to {self.url}{self.proxy_hint}: only HTTP proxies are supported")
         try:
-            # Loading the trust store is slow, and can fail. A context that trusts nobody suffices without TLS.
-            self._tls = self._tls or (_default_tls() if self._is_secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-            # httpx also accepts `True` and the path of a CA, and programs rely on that.
-            if not isinstance(self._tls, ssl.SSLContext):
-                self._tls = httpx.create_ssl_context(verify=self._tls)
+            # Loading the trust store is slow, and can fail.
+            tls = self._tls or (_default_tls() if self.url.startswith("https:") else True)
         except OSError as error:
             raise invalid(f"the trusted certificates cannot be loaded: {error}; check SSL_CERT_FILE") from error
-        return self._tls
-
-    async def _send_directly(
-        self, request: Request, handle: Callable[[Response], Coro[T]], is_interruptible: bool
-    ) -> T:
-        headers = {"host": self._authority, **_default_headers(), **request.headers}
-        if request.body or request.method in ("POST", "PUT"):
-            headers.setdefault("content-length", str(len(request.body)))
-        target = self._base_path + request.url.removeprefix(self.url)
-        reused = self._take_idle_connection()
-        connection = reused or Connection()
-
-        def interrupt() -> None:
-            connection.close(httpx.ReadError(_INTERRUPTED))
-
-        if is_interruptible:
-            self._interruptible.add(interrupt)
-        try:
-            if not reused:
-                tls = self._tls_context() if self._is_secure else None
-                await connection.open(self._host, self._port, tls, _socket_options(), request.timeout)
-            head = await connection.send(
-                request.method, target, headers, request.body, request.timeout, request.read_timeout
-            )
-            response = DirectResponse(request, head, connection)
-            # A load balancer may route by a cookie. It sets that again for httpx, which keeps cookies.
-            self._sets_cookies |= "set-cookie" in response.headers
-            # httpx has the decoders.
-            return await handle(response.to_httpx() if "content-encoding" in response.headers else response)
-        finally:
-            self._interruptible.discard(interrupt)
-            if len(self._idle_connections) >= _MAX_IDLE:
-                self._idle_connections.pop(0).close()
-            if connection.release():
-                self._idle_connections.append(connection)
-
-    def _take_idle_connection(self) -> Connection | None:
-        while self._idle_connections:
-            connection = self._idle_connections.pop()
-            if connection.is_usable():
-                return connection
-            connection.close()
-        return None
-
-    async def _send_with_httpx(self, request: Request, handle: Callable[[Response], Coro[T]]) -> T:
-        headers = request.headers
-        body = request.body
-        is_long = len(body) > PIECE_BYTES
-        if is_long:
-            headers = {**headers, "content-length": str(len(body))}
-        content = _pieces(body) if is_long else body
-        timeout = httpx.Timeout(request.timeout, read=request.read_timeout)
-        async with self._client() as client:
-            built = client.build_request(request.method, request.url, headers=headers, content=content, timeout=timeout)
-            response = await client.send(built, stream=True)
-            async with aclosing(response):
-                return await handle(response)
-
-    def _new_client(self) -> httpx.AsyncClient:
-        tls = self._tls_context()
-        try:
-            transport = httpx.AsyncHTTPTransport(tls, proxy=self._proxy, socket_options=_socket_options())
-        except (ImportError, ValueError, httpx.InvalidURL) as error:
-            raise invalid(f"cannot connect to {self.url}{self.proxy_hint}: {error}") from error
-        return httpx.AsyncClient(transport=transport, trust_env=False)
-
-    @asynccontextmanager
-    async def _client(self) -> AsyncIterator[httpx.AsyncClient]:
-        """Each has one connection: the pool of a shared one needs time quadratic in its size for every request."""
-        client = self._idle_clients.pop() if self._idle_clients else self._new_client()
-        is_reusable = False
-        try:
-            yield client
-            is_reusable = len(self._idle_clients) < _MAX_IDLE
-        finally:
-            if is_reusable:
-                self._idle_clients.append(client)
-            else:
-                await asyncio.shield(spawn(client.aclose()))
-
-    async def _run(self, exchange: Coro[T], is_interruptible: bool) -> T:
-        """Runs httpx in a task of its own, which can be left before it has ended."""
-        task = spawn(exchange)
-        ended = asyncio.Event()
-        task.add_done_callback(lambda _: ended.set())
-        if is_interruptible:
-            self._interruptible.add(ended.set)
-        try:
-            await ended.wait()
-        finally:
-            self._interruptible.discard(ended.set)
-            _insist(task)
-        if not task.done():
-            raise httpx.ReadError(_INTERRUPTED)
-        return task.result()
+        # A load balancer may route by a cookie, also at an IP address.
+        self._cookies = self._cookies or aiohttp.CookieJar(unsafe=True, quote_cookie=False)
+        self._pool = _Pool(tls, self._cookies)
+        return self._pool
 
 
-async def _pieces(body: bytes) -> AsyncIterator[bytes]:
-    for start in range(0, len(body), PIECE_BYTES):
-        yield body[start : start + PIECE_BYTES]
-
-
-def _close_all(connections: list[Connection]) -> None:
-    while connections:
-        connections.pop().close()
-
-
-def _close_abandoned(connections: list[Connection], pid: int) -> None:
-    """The event loop refers to the idle connections of a client that was not closed. Runs in any thread."""
-    if connections and pid == os.getpid():
-        io_loop().call_soon_threadsafe(_close_all, connections)
-
-
-@functools.cache
-def _default_headers() -> dict[str, str]:
-    """Those of httpx. `Connection: keep-alive` is the default of HTTP/1.1."""
-    headers = httpx.AsyncClient(transport=httpx.AsyncBaseTransport(), trust_env=False).headers
-    return {name: value for name, value in headers.items() if name != "connection"}
-
-
-def _is_httpx_instrumented() -> bool:
-    """Whether a library for tracing or mocking has replaced a method of httpx, and so expects to see every request."""
-    for method in httpx.AsyncClient.send, httpx.AsyncHTTPTransport.handle_async_request:
-        # A wrapper can copy the name and the module of a function, but not its globals.
-        if type(method) is not FunctionType or method.__globals__.get("__name__", "").partition(".")[0] != "httpx":
-            return True
-    return False
-
-
-@functools.cache
-def _socket_options() -> list[tuple[int, int, int]]:
-    """Limits unsent data. The kernel would accept megabytes, whose upload would count as a wait for the response."""
+async def _never_repeat(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """aiohttp would repeat a DELETE after these errors, and so might delete a recreated stream."""
     try:
-        option = socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 64 << 10
-        with socket.socket() as probe:
-            probe.setsockopt(*option)
-    except (AttributeError, OSError):
-        return []
-    return [option]
+        return await send(request)
+    except aiohttp.ClientConnectorError:
+        raise
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise aiohttp.ClientConnectionError from error
 
 
-def _proxy_for(url: httpx.URL) -> tuple[str, str | None]:
-    """The variable that sets a proxy for this URL, and its value. httpx would also fail for those that do not apply."""
+async def _pieces(body: bytes, seconds: float, allow: Callable[[float | None], None]) -> AsyncIterator[bytes]:
+    """aiohttp has no timeout for an upload."""
+    for start in range(0, len(body), PIECE_BYTES):
+        allow(seconds)
+        yield body[start : start + PIECE_BYTES]
+        # A server may reject a request and close before it has read the body. Its response must then be read before a
+        # failing write discards it.
+        await asyncio.sleep(0)
+    allow(None)
+
+
+@functools.lru_cache(64)
+def _timeouts(connect: float, read: float) -> aiohttp.ClientTimeout:
+    return aiohttp.ClientTimeout(connect=connect, sock_read=read, ceil_threshold=connect + read + 1)
+
+
+@functools.cache
+def _default_tls() -> ssl.SSLContext:
+    """Some builds of Python find no trust store of the system."""
+    directory = os.environ.get("SSL_CERT_DIR")
+    file = os.environ.get("SSL_CERT_FILE") or (None if directory else certifi.where())
+    return ssl.create_default_context(cafile=file, capath=None if file else directory)
+
+
+def _new_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+    created = socket.socket(*address[:3])
+    with suppress(AttributeError, OSError):
+        created.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _MAX_UNSENT_BYTES)
+    return created
+
+
+def _proxy_for(url: URL) -> tuple[str, str | None]:
+    """The variable that sets a proxy for this URL, and its value. aiohttp would read them for every request."""
     proxies = urllib.request.getproxies()
     scheme = url.scheme if url.scheme in proxies else "all"
     proxy = proxies.get(scheme)
     for entry in proxies.get("no", "").lower().split(","):
         exempt = entry.strip().removeprefix(f"{url.scheme}://").partition("/")[0].lstrip(".")
-        if exempt == "*" or any(
-            f".{name}".endswith(f".{exempt}") for name in (url.host, url.netloc.decode()) if exempt
-        ):
+        if exempt == "*" or any(f".{name}".endswith(f".{exempt}") for name in (url.host, url.authority) if exempt):
             proxy = None
     return f"{scheme.upper()}_PROXY", proxy and (proxy if "://" in proxy else f"http://{proxy}")
-
-
-def _insist(task: asyncio.Task[T]) -> None:
-    """Cancels until the task ends: httpx can absorb a cancellation that coincides with one of its own."""
-    if task.cancel():
-        task.get_loop().call_later(0.1, _insist, task)

@@ -47,6 +47,8 @@ class Positions:
         self.of: dict[str, Position] = {}
         """A position is empty until the server has chosen the start. It is replaced, never modified."""
         self.forbidden: set[str] = set()
+        self.unconfirmed: set[str] = set()
+        """The streams whose saved position may be that of their source or their original."""
         self.has_started = saved is not None
         self._start = start
         self._skips_history = bool(start) and start.get("offset") != "snapshot"
@@ -62,12 +64,24 @@ class Positions:
         stream_path(stream)
         is_valid = position is None or (isinstance(position, dict) and isinstance(position.get("next"), str))
         require(is_valid, f"{position!r} is not a position that a reader has returned")
+        if position and incarnation_of(position["next"]) and stream not in self.of:
+            self.unconfirmed.add(stream)
         self.of.setdefault(stream, position or {})
         self.forbidden.clear()
 
     def remove(self, stream: str) -> None:
         self.of.pop(stream, None)
+        self.unconfirmed.discard(stream)
         self._up_to_date.pop(stream, None)
+
+    def may_be_inherited(self, item: Item) -> bool:
+        """Whether an item may report a deletion only because the stream is a fork or a copy."""
+        return item.get("error") == "stream_deleted" and item["stream"] in self.unconfirmed
+
+    def adopt(self, stream: str, incarnation: str) -> None:
+        if stream in self.unconfirmed:
+            offset = self.of[stream]["next"].partition("~")[0]
+            self.of[stream] = {**self.of[stream], "next": f"{offset}~{incarnation}"}
 
     def query(self) -> dict[str, Any]:
         # Under a prefix, a stream without a position was created after the start.
@@ -139,6 +153,7 @@ class Positions:
             if self.prefix is None:
                 self.of[stream] = {"next": BEGINNING}
             return Update("deleted", stream)
+        self.unconfirmed.discard(stream)
         up_to_date = item.get("upToDate", False)
         closed = item.get("streamClosed", False)
         close_reason = item.get("closeReason", "complete") if closed else None

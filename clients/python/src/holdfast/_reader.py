@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any
 
 from . import _json
-from ._call import Call
+from ._call import FOREVER, Call
 from ._errors import DELETED, UNEXPECTED_RESPONSE, AccessDenied, Conflict, HoldfastError, NotFound, Unavailable, require
 from ._events import Events
 from ._feeds import Dismissal, Member
@@ -124,7 +124,9 @@ class Reader:
                     self._reject(items[0])
                     break
                 update = self._positions.gap_before(items[0])
-                if not update:
+                # For `read()`, the earliest message that retention has left is the beginning.
+                is_read = not self._is_live and not self._ends_at_close
+                if not update or (is_read and "snapshotOffset" not in items[0]):
                     update = self._positions.advance(items.popleft())
                 if update:
                     if items and self._is_live:
@@ -282,6 +284,9 @@ class Reader:
 
     async def _share(self, session: _Session, stream: str, offset: str) -> None:
         def receive(item: Item) -> bool:
+            # Its own connection finds out.
+            if self._positions.may_be_inherited(item):
+                return False
             size = byte_offset(item["streamNextOffset"]) - byte_offset(item["offset"]) if "data" in item else 0
             session.buffered_bytes = size + (session.buffered_bytes if session.items else 0)
             self._push(session, [item])
@@ -297,6 +302,9 @@ class Reader:
     async def _receive(self, session: _Session, items: list[Item], is_first: bool) -> bool:
         """Delivers an event. Returns whether to read the rest of the response."""
         error = items[-1].get("error") if items else None
+        inherited = [await self._adopt(item["stream"]) for item in items if self._positions.may_be_inherited(item)]
+        if any(inherited):
+            return False
         with self._lock:
             if session is self._session:
                 record = self._positions.begin if is_first else self._positions.record_starts
@@ -316,6 +324,23 @@ class Reader:
             # The server would try for ever.
             return self._is_live
         return not (all(item.get("upToDate") for item in items) and self._shareable())
+
+    async def _adopt(self, stream: str) -> bool:
+        """Moves a saved position into the current incarnation, if that has inherited it as a fork or a copy."""
+        offset = self._positions.of.get(stream, {}).get("next")
+        call = Call("GET", stream_path(stream), {"offset": offset, "before": offset, **QUALIFIED})
+        call.retry_time = FOREVER if self._is_live else None
+        incarnation = None
+        try:
+            response = await self._transport.send(call)
+            incarnation = response.headers["stream-incarnation"]
+        except (NotFound, Conflict) as error:
+            incarnation = error.headers.get("stream-incarnation") if error.code == "offset_trimmed" else None
+        with self._lock:
+            if incarnation:
+                self._positions.adopt(stream, incarnation)
+            self._positions.unconfirmed.discard(stream)
+        return bool(incarnation)
 
     def _push(self, session: _Session, items: list[Item]) -> None:
         with self._lock:

@@ -96,7 +96,7 @@ _shared_threads: dict[int, _LoopThread] = {}
 
 
 def _standard_loop() -> asyncio.AbstractEventLoop:
-    """Ignores the application's policy: other loops, such as uvloop, lack options that `Connection` uses."""
+    """Ignores the application's policy: another loop, such as that of uvloop, may not work with greenlets or a fork."""
     if sys.platform == "win32":
         return asyncio.ProactorEventLoop()
     return asyncio.SelectorEventLoop(_greenlets.native_selector())

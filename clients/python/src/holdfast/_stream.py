@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from types import EllipsisType
 from typing import Any, Literal
 
 from ._call import Call
@@ -12,7 +13,7 @@ from ._runtime import running_loop
 from ._transport import Transport, operation
 from ._wire import QUALIFIED, body_of, byte_offset, encode, is_json, stream_path
 from ._writer import MAX_BATCH_BYTES, MAX_BUFFER_BYTES, AsyncWriter, Pipeline
-from ._writes import Append, Ending, Target, producer_of
+from ._writes import Append, Ending, Target, condition_of, producer_of
 
 
 @dataclass(frozen=True)
@@ -37,17 +38,24 @@ class AsyncStream:
         self, *, ttl: int | None = None, idle_timeout: int | None = None, headers: Mapping[str, str] | None = None
     ) -> None:
         """Creates the stream, unless it exists with this configuration. `headers` can set retention, or fork."""
-        await self._target().create(ttl, idle_timeout, headers)
+        created = await self._target().create(ttl, idle_timeout, headers)
+        # The headers may have named another, or a source.
+        self._content_type = created.headers.get("content-type", self._content_type)
 
     @operation
-    async def append(self, value: object, *, seq: str | None = None, key: str | None = None) -> str:
+    async def append(
+        self, value: object, *, seq: str | None = None, key: str | None = None, if_offset: str | EllipsisType = ...
+    ) -> str:
         """Stores one message exactly once, and returns the offset after it.
 
         Of several calls with the same `key`, only the first is stored. `seq` must sort after the previous one.
+        With `if_offset`, it raises `Conflict` unless the stream ends there; an empty one ends at "-1".
         """
         as_json = is_json(self._content_type)
         body = body_of(encode(value, as_json), as_json)
         append = Append(self._target(), body, producer_of(key), 0, seq)
+        if if_offset is not ...:
+            append.call.headers["if-match"] = condition_of(if_offset)
         return await append.send()
 
     def writer(
@@ -58,7 +66,7 @@ class AsyncStream:
 
     @operation
     async def read(self, *, last: int | None = None) -> list[Any]:
-        """Returns all values, or the last ones. Use `history()` for a long or trimmed stream."""
+        """Returns all values, or the last ones. Use `history()` for a long stream."""
         reader = Reader(self._transport, [self.name], None, None, last, live=False)
         messages = await read_all(reader, self.name)
         return [message.value for message in messages]

@@ -5,13 +5,13 @@ from contextlib import suppress
 from typing import Any, Literal
 
 from ._call import Call
-from ._errors import AccessDenied, Conflict, Unavailable, require
+from ._errors import AccessDenied, Conflict, require
 from ._transport import Transport, operation
 from ._wire import JSON, present, subscription_path
 from ._writes import Target
 
-# The fields that older nodes ignore, and the version that has introduced each.
-_SINCE = {"start": "0.4.0", "wake_on_close": "0.4.0", "fork_start": "0.5.0"}
+# Workers read only new wake events.
+_WAKE_RETENTION = {"stream-retention-age": "3600"}
 
 
 class AsyncSubscription:
@@ -24,6 +24,7 @@ class AsyncSubscription:
     async def create(
         self,
         *,
+        start: Literal["now", "earliest"],
         pattern: str | None = None,
         streams: Sequence[str] | None = None,
         wake_stream: str | None = None,
@@ -32,19 +33,20 @@ class AsyncSubscription:
         concurrency: int | None = None,
         max_streams: int | None = None,
         max_attempts: int | None = None,
-        start: Literal["now", "earliest"] = "now",
-        fork_start: Literal["earliest", "fork_offset"] = "earliest",
+        fork_start: Literal["earliest", "fork_offset"] | None = None,
         wake_on_close: bool = False,
         description: str | None = None,
     ) -> None:
-        """Creates the subscription and its wake stream, unless they exist. `webhook` is the URL of a receiver."""
+        """Creates the subscription and its wake stream, unless they exist. `webhook` is the URL of a receiver.
+
+        With `start="earliest"`, the messages that exist already are handled too; with `"now"`, they never are.
+        """
+        require(start in ("now", "earliest"), f'start must be "earliest" or "now", not {start!r}')
         require((wake_stream is None) != (webhook is None), "a subscription needs either wake_stream or webhook")
         if wake_stream:
             # Another client may have created it.
             with suppress(AccessDenied, Conflict):
-                await Target(self._transport, wake_stream, JSON).create(None, None, None)
-        recent = present({"start": None if start == "now" else start, "wake_on_close": wake_on_close or None})
-        recent |= {} if fork_start == "earliest" else {"fork_start": fork_start}
+                await Target(self._transport, wake_stream, JSON).create(None, None, _WAKE_RETENTION)
         fields = {
             "type": "webhook" if webhook else "pull-wake",
             "pattern": pattern,
@@ -56,13 +58,11 @@ class AsyncSubscription:
             "max_streams": max_streams,
             "max_attempts": max_attempts,
             "description": description,
+            "start": start,
+            "fork_start": fork_start,
+            "wake_on_close": wake_on_close or None,
         }
-        created = await self._write("PUT", "", present(fields) | recent)
-        if ignored := recent.keys() - created:
-            field = min(ignored)
-            raise Unavailable(
-                "upgrade_unfinished", f"the node has ignored {field}, which needs version {_SINCE[field]}"
-            )
+        await self._write("PUT", "", present(fields))
 
     @operation
     async def update(self, /, *, webhook: str | None = None, lease: float | None = None, **fields: object) -> None:

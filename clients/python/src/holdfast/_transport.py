@@ -5,14 +5,12 @@ import functools
 from collections.abc import Callable
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast
 
-import httpx
-
 from ._batcher import Batcher
 from ._call import Call, Reply
 from ._cluster import Cluster
 from ._errors import HoldfastError
 from ._feeds import Feeds
-from ._request import as_httpx
+from ._request import Response
 from ._runtime import Coro, T, cancel, io_loop, run_async, running_loop
 from ._settings import Settings
 from ._tokens import Author, Tokens, TokenSource
@@ -80,11 +78,10 @@ class Transport:
     def author(self) -> Author:
         return Author(self.tokens.resets)
 
-    async def send(self, call: Call) -> httpx.Response:
+    async def send(self, call: Call) -> Response:
         """Returns a successful response, and raises any other."""
         assert not call.consume, "a response that is consumed needs `Cluster.receive`"
-        response = await self.cluster.complete(call, self.cluster.attempt, None)
-        return as_httpx(response)
+        return await self.cluster.complete(call, self.cluster.attempt, None)
 
     async def write(self, call: Call, failure: Exception | None = None) -> Reply:
         """Like `send`, over the connections that writes share. `failure` is that of an attempt by the caller."""

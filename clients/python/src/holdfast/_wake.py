@@ -11,12 +11,11 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote
 
-import httpx
-
 from . import _json
 from ._call import FOREVER, Call
 from ._errors import DELETED, HoldfastError, InvalidRequest, Park, RetryLater, close_reason_of, require
 from ._job import Job, JobState, current_job
+from ._request import Response
 from ._runtime import Interrupted, call_back, cancel, log, spawn, until
 from ._seq import DELAYED, REFUNDED, JobAddress
 from ._stop import until_overdue
@@ -25,7 +24,7 @@ from ._transport import Transport
 from ._turns import record_unfinished, take_repeated
 from ._wire import AS_MESSAGES, QUALIFIED, Message, byte_offset, messages_of, stream_path
 
-DEFAULT_TURN = 2
+DEFAULT_TURN = 5
 _PAGE_BYTES = 256 << 10
 # The server keeps no more of an error message.
 _ERROR_BYTES = 256
@@ -182,6 +181,7 @@ class Wake:
         attempt = stream.get("attempt", 1)
         deadline = time.monotonic() + share
         path = stream_path(name)
+        # The offsets in a wake of 0.6.0 do not name their incarnation.
         headers = {"stream-incarnation": stream.get("incarnation")}
         offset = stream["acked_offset"]
         tail = stream["tail_offset"]
@@ -210,11 +210,11 @@ class Wake:
                     deadline = -FOREVER
             offset = page.headers["stream-next-offset"]
         if stream.get("closed") and self._handling.on_close:
-            end = await self._read(path, {"offset": "now", **QUALIFIED}, headers)
+            end = await self._read(path, {"offset": tail, **QUALIFIED}, headers)
             return await self._call(self._handling.on_close, close_reason_of(end.headers), name, attempt)
         return True
 
-    async def _read(self, path: str, query: dict[str, Any], headers: dict[str, Any]) -> httpx.Response:
+    async def _read(self, path: str, query: dict[str, Any], headers: dict[str, Any]) -> Response:
         """Raises `Interrupted` at a stop, after which no handler would get the result."""
         call = Call("GET", path, query, headers)
         return await until(self._transport.send(call), self._handling.stopping)

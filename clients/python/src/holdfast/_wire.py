@@ -12,6 +12,7 @@ from ._errors import invalid, require
 
 JSON = "application/json"
 EVENT_STREAM = "text/event-stream"
+# Nodes of 0.6.0 name the incarnation in an offset only on request.
 QUALIFIED = {"offsets": "qualified"}
 AS_MESSAGES = {"envelope": "true", **QUALIFIED}
 
@@ -128,7 +129,7 @@ def present(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 class EventParser:
-    """Splits server-sent events. The line iterator of httpx would also split at U+2028, which JSON may contain."""
+    """Splits server-sent events. Parsers that use `splitlines` would also split at U+2028, which JSON may contain."""
 
     def __init__(self) -> None:
         self._line = bytearray()

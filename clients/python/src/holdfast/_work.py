@@ -6,10 +6,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-import httpx
-
 from ._call import FOREVER, Call
 from ._errors import DELETED, HoldfastError, StreamClosed, require
+from ._request import Response
 from ._runtime import Interrupted, cancel, spawn, until
 from ._stop import watch_stop
 from ._transport import Transport
@@ -86,6 +85,6 @@ class Pool:
                 if error.code not in ("offset_trimmed", *DELETED):
                     raise
 
-    async def _get(self, path: str, **query: str) -> httpx.Response:
+    async def _get(self, path: str, **query: str) -> Response:
         call = Call("GET", path, query, retry_time=FOREVER, is_live="live" in query)
         return await until(self._transport.send(call), self._stopping)

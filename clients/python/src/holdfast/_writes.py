@@ -1,6 +1,7 @@
 """The requests that write to a stream."""
 
 import math
+import re
 import time
 import uuid
 from collections.abc import Mapping
@@ -45,6 +46,13 @@ def producer_of(key: str | None) -> str:
     limit = _MAX_PRODUCER_ID_BYTES - len("key:")
     require(len(producer) <= _MAX_PRODUCER_ID_BYTES, f"key exceeds {limit} bytes when percent-encoded; use its hash")
     return producer
+
+
+def condition_of(offset: object) -> str:
+    """The `If-Match` of an append. `None` is an error, because it would silently remove the condition."""
+    is_offset = isinstance(offset, str) and re.fullmatch(r"-1|[0-9]+(~[0-9]+)?", offset)
+    require(is_offset, f'if_offset must be an offset such as message.next, or "-1" for an empty stream, not {offset!r}')
+    return f'"{offset}"'
 
 
 @dataclass

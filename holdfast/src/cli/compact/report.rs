@@ -5,6 +5,8 @@ use std::io::Write;
 use http::Uri;
 use serde_json::json;
 
+use node::stream::{IncarnationToken, PrintedOffset};
+
 use super::plan::{Offset, Offsets};
 use crate::cli::{IoStreams, failure::Failure};
 
@@ -37,17 +39,18 @@ impl Report {
         }
     }
 
-    pub(super) fn print(&self, url: &Uri, is_json: bool, io: &mut IoStreams) -> Result<(), Failure> {
+    pub(super) fn print(&self, url: &Uri, token: Option<IncarnationToken>, is_json: bool, io: &mut IoStreams) -> Result<(), Failure> {
         let (ended, summary) = self.summary();
         if is_json {
+            let printed = |offset: Offset| PrintedOffset(node::stream::Offset(offset.0), token).to_string();
             return io.print(json!({
                 "ended": ended,
                 "url": url.to_string(),
                 "events": self.published.map(|published| published.events),
                 "entities": self.published.map(|published| published.entities),
                 "snapshot_bytes": self.published.map(|published| published.bytes),
-                "snapshot_offset": self.offsets.snapshot.map(|offset| offset.to_string()),
-                "earliest_offset": self.offsets.earliest.to_string(),
+                "snapshot_offset": self.offsets.snapshot.map(|offset| printed(offset)),
+                "earliest_offset": printed(self.offsets.earliest),
             }));
         }
         // The server trims by itself with `http.on_snapshot = "trim"`.

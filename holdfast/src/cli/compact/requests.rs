@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, Uri};
 
+use node::stream::IncarnationToken;
+
 use super::plan::{Offset, Offsets};
 use crate::cli::{
     IoStreams,
@@ -51,6 +53,10 @@ impl<'a> Incarnation<'a> {
             content_type: content_type.to_owned(),
         };
         Ok((incarnation, offsets(headers)?))
+    }
+
+    pub(super) fn token(&self) -> Option<IncarnationToken> {
+        self.token.parse().ok()
     }
 
     pub(super) async fn offsets(&self, io: &mut IoStreams) -> Result<Offsets, Failure> {
@@ -161,7 +167,7 @@ fn offsets(headers: &HeaderMap) -> Result<Offsets, Failure> {
 }
 
 fn offset(headers: &HeaderMap, name: &str) -> Result<Offset, Failure> {
-    let offset = header(headers, name).and_then(|text| text.parse().ok());
+    let offset = header(headers, name).and_then(node::stream::byte_offset);
     offset
         .map(Offset)
         .ok_or_else(|| Failure::invalid_response(&format!("the response lacks a valid {name}")))

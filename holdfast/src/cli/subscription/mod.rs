@@ -161,10 +161,10 @@ struct CreateArgs {
     /// Deliver wakes as events in this JSON stream, for workers to claim. Create that stream first.
     #[arg(long, value_name = "STREAM", group = "delivery")]
     wake_stream: Option<String>,
-    /// Where each stream starts: now, at its tail; or earliest, with its existing data. Default: now.
+    /// Where each stream starts: now, at its tail; or earliest, with its existing data.
     #[arg(long, value_parser = ["now", "earliest"])]
-    start: Option<String>,
-    /// Where a fork starts: with the data that it inherits, or at its fork offset. Default: earliest.
+    start: String,
+    /// Where a fork starts: with the data that it inherits, or at its fork offset. Default: fork_offset.
     #[arg(long, value_parser = ["earliest", "fork_offset"])]
     fork_start: Option<String>,
     /// Also issue a wake when a stream is closed.
@@ -197,7 +197,7 @@ impl CreateArgs {
         let created: Value = parse(response.body())?;
         // Earlier versions ignore these fields.
         let asked = [
-            ("start", self.start.as_deref() == Some("earliest")),
+            ("start", self.start == "earliest"),
             ("fork_start", self.fork_start.as_deref() == Some("fork_offset")),
             ("wake_on_close", self.wake_on_close),
         ];

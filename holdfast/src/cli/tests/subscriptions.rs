@@ -35,7 +35,8 @@ impl<'a> Fixture<'a> {
         let directory = TempDir::new().unwrap();
         let fixture = Self { server, directory };
         server.succeed("create wake/jobs -t json", b"").await;
-        let create = format!("create jobs --pattern jobs/* --wake-stream wake/jobs {flags}");
+        let start = if flags.contains("--start") { "" } else { "--start now " };
+        let create = format!("create jobs --pattern jobs/* --wake-stream wake/jobs {start}{flags}");
         fixture.succeed(&create).await;
         fixture
     }
@@ -119,7 +120,7 @@ fn a_subscription_is_created_shown_listed_and_deleted() {
         ] {
             assert!(shown.contains(expected), "{expected}: {shown}");
         }
-        let create = "create ü?#% --stream a --wake-stream wake/jobs --json";
+        let create = "create ü?#% --start now --stream a --wake-stream wake/jobs --json";
         assert!(fixture.succeed(create).await.contains("\"created\""));
         assert!(fixture.succeed(create).await.contains("\"exists\""));
         let listed = fixture.succeed("list").await;
@@ -133,15 +134,15 @@ fn a_subscription_is_created_shown_listed_and_deleted() {
             ("show ü?#%", 1, "subscription not found"),
             ("work ü?#% -- true", 1, "subscription not found"),
             ("delete jobs/streams/other/a", 2, "one path segment"),
-            ("create jobs --stream b --wake-stream w", 1, "different configuration"),
+            ("create jobs --start now --stream b --wake-stream w", 1, "different configuration"),
             (
-                "create b --stream b --wake-stream w --lease 1h",
+                "create b --start now --stream b --wake-stream w --lease 1h",
                 1,
                 "--lease must be from 1s to 10m",
             ),
             ("delete ü?#%", 0, "nothing changed"),
-            ("create c --stream c/* --wake-stream w", 0, "use --pattern"),
-            ("create b --stream b --webhook nonsense", 1, "WEBHOOK_URL_REJECTED"),
+            ("create c --start now --stream c/* --wake-stream w", 0, "use --pattern"),
+            ("create b --start now --stream b --webhook nonsense", 1, "WEBHOOK_URL_REJECTED"),
         ] {
             let finished = fixture.run(line).await;
             assert_eq!(finished.code, code, "{line}: {}", finished.err);
@@ -378,7 +379,7 @@ fn an_operator_retries_skips_and_replays_a_parked_stream() {
             ("update jobs --max-attempts default", 0, "updated jobs"),
             ("update jobs --max-attempts default --lease 60", 0, "nothing changed"),
             (
-                "create other --pattern jobs/ --wake-stream w",
+                "create other --start now --pattern jobs/ --wake-stream w",
                 0,
                 "warning: the pattern",
             ),
@@ -424,7 +425,7 @@ fn the_start_of_forks_is_set_and_shown() {
     with_server(async |server| {
         let fixture = Fixture::new(server, "").await;
         fixture
-            .succeed("create own --pattern own/* --wake-stream wake/jobs --fork-start fork_offset")
+            .succeed("create own --start now --pattern own/* --wake-stream wake/jobs --fork-start fork_offset")
             .await;
         assert!(fixture.succeed("show own").await.contains("fork_offset"));
     });
@@ -520,7 +521,7 @@ fn a_command_outlasts_an_access_token_that_is_replaced_in_its_file() {
                 directory: TempDir::new().unwrap(),
             };
             fixture
-                .succeed("create jobs --pattern jobs/* --wake-stream wake/jobs --lease 600s")
+                .succeed("create jobs --start now --pattern jobs/* --wake-stream wake/jobs --lease 600s")
                 .await;
             for line in ["create jobs/a -t text", "append jobs/a"] {
                 fixture.server.succeed_as("unused", line, b"job").await;

@@ -362,7 +362,7 @@ fn a_salvage_names_the_subscriptions_that_an_import_needs() {
         let url = cluster[1].server.url();
         for command in [
             "stream create wake/mailer -t json",
-            "subscription create mailer --pattern orders/* --wake-stream wake/mailer",
+            "subscription create mailer --pattern orders/* --wake-stream wake/mailer --start now",
         ] {
             let arguments: Vec<&str> = command.split(' ').chain(["--url", &url]).collect();
             holdfast(&arguments).await.assert(0, &[]);

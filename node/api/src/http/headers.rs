@@ -7,7 +7,7 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use node_model::stream::{CONTENT_TYPE_BYTES_MAX, CloseReason, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
+use node_model::stream::{Offset, ReadPosition, CONTENT_TYPE_BYTES_MAX, CloseReason, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::errors::{ApiError, ErrorCode};
@@ -177,6 +177,22 @@ pub(super) fn condition(headers: &impl Headers, name: &HeaderName) -> Result<Opt
     Condition::parse(&values.join(","))
         .map(Some)
         .map_err(|e| bad(e.to_string()))
+}
+
+/// `If-Match` of a write. An [offset](if_match_offset) in it matches nothing until it is resolved.
+pub(super) fn if_match(headers: &impl Headers) -> Result<Option<Condition>, ApiError> {
+    Ok(condition(headers, &header::IF_MATCH)?.map(Condition::strengthened))
+}
+
+/// The offset that `If-Match` has instead of entity tags.
+pub(super) fn if_match_offset(headers: &impl Headers) -> Option<(Offset, Option<IncarnationToken>)> {
+    let value = single(headers, &header::IF_MATCH).ok()??.to_str().ok()?;
+    match Offset::parse_qualified(value.strip_prefix('"')?.strip_suffix('"')?) {
+        Ok((ReadPosition::At(offset), token)) => Some((offset, token)),
+        // The beginning, at which the reader of an empty stream still stands.
+        Ok((ReadPosition::Start, _)) => Some((Offset(0), None)),
+        _ => None,
+    }
 }
 
 /// `Stream-Incarnation` of a request.

@@ -1,12 +1,9 @@
-//! Qualified offsets: with `offsets=qualified`, every offset in a response is `OFFSET~TOKEN`.
+//! Every offset in a response names its incarnation: `OFFSET~TOKEN`.
 //!
 //! Handlers return plain offsets and `Stream-Incarnation`, which [`qualify`] combines. Only bodies that contain offsets need
-//! [`PrintedOffset`].
-
-use std::fmt;
+//! [`PrintedOffset`](node_model::stream::PrintedOffset).
 
 use http::{HeaderName, HeaderValue, Response};
-use node_model::stream::{IncarnationToken, Offset};
 use serde_json::Value;
 
 use super::{
@@ -28,20 +25,7 @@ const HEADERS: [HeaderName; 4] = [
 const NO_SNAPSHOT: &str = "none";
 
 /// The fields of errors that hold an offset.
-const FIELDS: [&str; 2] = ["tail", "earliest"];
-
-/// An offset as a response shows it: qualified if there is a token.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct PrintedOffset(pub(super) Offset, pub(super) Option<IncarnationToken>);
-
-impl fmt::Display for PrintedOffset {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self(offset, Some(token)) => write!(f, "{offset}~{token}"),
-            Self(offset, None) => offset.fmt(f),
-        }
-    }
-}
+const FIELDS: [&str; 3] = ["tail", "earliest", "snapshot"];
 
 /// Qualifies the offsets in the headers of a response, and in the fields of an error, with its `Stream-Incarnation`.
 pub(super) fn qualify<B>(result: &mut Result<Response<B>, ApiError>) {
@@ -66,17 +50,17 @@ pub(super) fn qualify_error(error: &mut ApiError) {
 }
 
 fn qualify_headers<'a>(headers: impl Iterator<Item = (&'a HeaderName, &'a mut HeaderValue)>) {
-    let (mut token, mut offsets) = (None, Vec::new());
+    let (mut token, mut offsets) = (None, [const { None }; HEADERS.len()]);
     for (name, value) in headers {
         if name == STREAM_INCARNATION {
             token = Some(value);
-        } else if HEADERS.contains(name) && value != NO_SNAPSHOT {
-            offsets.push(value);
+        } else if let Some(at) = HEADERS.iter().position(|it| it == name).filter(|_| value != NO_SNAPSHOT) {
+            offsets[at] = Some(value);
         }
     }
     let Some(token) = token else { return };
-    for offset in offsets {
-        *offset = value(format!("{}~{}", text(offset), text(token)));
+    for offset in offsets.into_iter().flatten() {
+        *offset = value(format_args!("{}~{}", text(offset), text(token)));
     }
 }
 

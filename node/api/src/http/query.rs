@@ -49,15 +49,6 @@ pub(super) fn is_local(uri: &Uri) -> Result<bool, ApiError> {
     Query::parse(uri).map(|query| query.local)
 }
 
-/// Whether the query says `offsets=qualified`.
-pub(super) fn is_qualified(uri: &Uri) -> Result<bool, ApiError> {
-    match parameters(uri, ["offsets"])?[0].as_deref() {
-        None => Ok(false),
-        Some("qualified") => Ok(true),
-        Some(_) => Err(ErrorCode::BadQuery.with_message("offsets must be qualified, or be omitted")),
-    }
-}
-
 /// The value of the parameter `name`, which is an offset, and its token if it is qualified.
 pub(super) fn offset(name: &str, text: &str) -> Result<(ReadPosition, Option<IncarnationToken>), ApiError> {
     Offset::parse_qualified(text).map_err(|bad| match name {

@@ -4,7 +4,7 @@ use http::{HeaderValue, header, request::Parts};
 use node_dataplane::service::{ReadError, Service, WriteError, error::Bound, log_format::UpgradeUnfinished};
 use node_model::stream::{
     BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, IncarnationToken, Offset, ReadRefusal, Refusal,
-    SnapshotRefusal, StreamPosition,
+    SnapshotRefusal, StreamPosition, StreamRow,
 };
 
 use super::{
@@ -288,11 +288,20 @@ fn trimmed(earliest: Offset) -> ApiError {
     )
 }
 
-/// 410 for a read of the whole state of a stream that has lost its snapshot.
-pub(super) fn incomplete_state(earliest: Offset) -> ApiError {
-    let message = "the state is incomplete: retention has deleted the snapshot, or a fork has not inherited it; \
-                   publish a new one, or read the rest from Stream-Earliest-Offset";
-    trimmed_with(earliest, message)
+/// 410 for a read of the whole stream, whose rest would look complete.
+pub(super) fn beginning_replaced(row: &StreamRow) -> ApiError {
+    let message = match row.snapshot {
+        Some(_) => "the beginning of this stream is only in its snapshot; read from offset=snapshot",
+        None => {
+            "the state is incomplete: retention has deleted the snapshot, or a fork has not inherited it; \
+             publish a new one, or read the rest from Stream-Earliest-Offset"
+        }
+    };
+    let error = trimmed_with(row.earliest, message);
+    match row.snapshot.as_ref().map(|newest| newest.offset) {
+        Some(offset) => error.with_field("snapshot", offset.to_string()).with_newest_snapshot(offset),
+        None => error,
+    }
 }
 
 fn trimmed_with(earliest: Offset, message: &'static str) -> ApiError {

@@ -21,13 +21,14 @@ mod write_headers;
 
 use http::{HeaderValue, Method, Uri, request::Parts};
 use node_dataplane::service::{copy::PageRequest, listing::Listing};
+use node_dataplane::service::Expected;
 use node_model::stream::{StreamName, subscription::SubscriptionId};
 use node_policy::config::Config;
 
 pub(super) use batch::{Batch, BatchOptions, InvalidItem, Item, ItemRules};
 pub(super) use buckets::{BucketRequest, not_a_stream, stream_remedy};
 pub(super) use follow::{FollowMode, FollowOptions, FollowRequest, too_many_positions, too_many_streams};
-pub(super) use read::{Expected, HeadRequest, LiveOptions, Mode, ReadRequest};
+pub(super) use read::{HeadRequest, LiveOptions, Mode, ReadRequest};
 pub(super) use snapshots::SnapshotRequest;
 pub(super) use subscriptions::{OperatorRequest, SubscriptionRequest, WakeRequest};
 pub(super) use write::{Creation, ForkCreation, SharedOptions, Write, WriteAction};

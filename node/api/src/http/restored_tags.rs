@@ -6,6 +6,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use node_membership::identity::Restore;
+use node_model::stream::Offset;
 
 use super::{
     errors::{ApiError, ErrorCode},
@@ -65,6 +66,8 @@ pub(super) fn resolve_value(value: &mut HeaderValue, restore: Restore) {
     // Every second part is between quotes.
     let parts = text.split('"').enumerate().map(|(at, part)| match at % 2 {
         0 => part,
+        // An offset has its own token.
+        _ if Offset::parse_qualified(part).is_ok() => part,
         _ => part.strip_suffix(&suffix).unwrap_or(STALE),
     });
     if let Ok(resolved) = HeaderValue::try_from(parts.collect::<Vec<_>>().join("\"")) {

@@ -273,7 +273,6 @@ impl Http {
                 Box::new(AuditRecord::new(action, head.uri.path().to_owned(), account, origin.ip))
             }),
         };
-        let qualified = handlers::wants_qualified(&cx, &head.uri, &request).await?;
         let recheck = context.recheck.clone();
         let body = AuthorizedBody {
             body,
@@ -295,9 +294,7 @@ impl Http {
         if let Some(record) = cx.audit.take() {
             record.finish(result.as_ref().map_or_else(|error| error.status, Response::status));
         }
-        if qualified {
-            offsets::qualify(&mut result);
-        }
+        offsets::qualify(&mut result);
         if let (Some(consumer), received @ 1..) = (&caller.consumer, received.into_inner()) {
             consumer.take_bytes(received);
         }

@@ -53,7 +53,7 @@ impl Reader {
         request: &PageRequest,
     ) -> Result<(Page, Vec<Reading>), ReadError> {
         let (config, stream, deadline) = (&self.leaders.config, &query.stream, query.deadline);
-        let (view, row, identity) = self.find(query, false).await?;
+        let (view, row, token) = self.find(query, false).await?;
         let Held { view, row, holds } = retained(&view, query, &row).await?;
         let has_producers = row.producers > 0 || row.lifecycle.cohorts.rows > 0;
         let (row, producers) = match &request.producers {
@@ -67,9 +67,9 @@ impl Reader {
 
         let (piece, mut holds) = (config.cache.read_piece, holds.into_iter());
         let plan = ReadPlan::of(&row, start, Offset(start.0 + AppendInfo::total_len(&appends)));
-        let mut readings = vec![Reading::of(chain, row.clone(), plan, piece, identity).holding(holds.next())];
+        let mut readings = vec![Reading::of(chain, row.clone(), plan, piece, token).holding(holds.next())];
         if let Some(newest) = row.snapshot.as_deref().filter(|_| request.has_snapshot) {
-            readings.push(Reading::of_snapshot(view.clone(), newest, piece, identity).holding(holds.next()));
+            readings.push(Reading::of_snapshot(view.clone(), newest, piece, token).holding(holds.next()));
         }
         // Once the response has begun, an error can only abort it.
         for reading in &mut readings {

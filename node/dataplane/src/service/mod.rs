@@ -12,6 +12,7 @@
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
 //! | `claim_order` | imports that must not follow a client's claim |
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
+//! | `expected` | the incarnation that a request expects; the offsets that forks and copies inherit |
 //! | `window` | `tail`, `before` and `since`: which records a read covers |
 //! | `copy` | reads a stream with its appends and producers, without any effect |
 //! | `follow` | one reader of many streams |
@@ -43,6 +44,7 @@ pub mod claim_order;
 pub mod copy;
 pub(crate) mod early_appends;
 pub mod error;
+mod expected;
 pub mod fitness;
 pub mod follow;
 mod fork_chain;
@@ -92,6 +94,7 @@ use node_raftstore::replication::{GroupStatus, Groups};
 
 pub use crate::expect_outcome;
 pub use error::{Bound, ReadError, ReadFailure, WriteError};
+pub use expected::Expected;
 pub use reader::{Query, Window};
 
 // Former name.

@@ -39,8 +39,12 @@ impl Outages {
         self.by_group.acquire()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.count.load(Ordering::Relaxed) == 0
+    }
+
     pub(super) fn of(&self, group: GroupId) -> Option<Outage> {
-        if self.count.load(Ordering::Relaxed) == 0 {
+        if self.is_empty() {
             return None;
         }
         self.by_group().get(&group).cloned()
@@ -61,7 +65,7 @@ impl Outages {
     }
 
     pub(super) fn end(&self, group: GroupId) -> Option<Outage> {
-        if self.count.load(Ordering::Relaxed) == 0 {
+        if self.is_empty() {
             return None;
         }
         let mut outages = self.by_group();

@@ -1,8 +1,8 @@
 //! Reachability of groups: since when this node has not reached a group's leader, or has led the group without a majority.
 //!
 //! A group is reachable when its leader answers a request for a read index, which needs a majority. Requests wait for an election
-//! that is under way. Once a group has been unreachable for longer than elections take, waiting requests end, and new ones get one
-//! short attempt.
+//! that is under way. Once a group has been unreachable for longer than elections take, waiting requests and linearizable live reads
+//! end, and new ones get one short attempt.
 //!
 //! Requests note their failures. [`watch`] probes such groups until they are back, and looks for signs of an outage that no request
 //! has met yet. A healthy group is not probed.
@@ -18,9 +18,11 @@ use node_model::stream::{StreamName, group_of};
 use node_raftstore::replication::Leader;
 
 use super::{
+    error::ReadError,
     leaders::{LeaderError, Leaders},
     outages::Outage,
     quorum_loss::QuorumLoss,
+    waiters::Waiters,
 };
 
 /// The pause between two rounds of probes.
@@ -64,6 +66,19 @@ impl Leaders {
     pub fn is_out_of_reach(&self, group: GroupId) -> bool {
         let outage = self.outages.of(group);
         outage.is_some_and(|outage| outage.since.elapsed() >= self.outage_min())
+    }
+
+    /// The error that ends a linearizable live read of a stream, once its group is out of reach. Its readers are woken then.
+    pub fn lost(&self, stream: &StreamName) -> Option<ReadError> {
+        if self.outages.is_empty() {
+            return None;
+        }
+        let group = group_of(stream, self.groups.count());
+        let Contact::Unreachable { because, .. } = self.contact(group) else {
+            return None;
+        };
+        let because = self.explain(group, because);
+        Some(ReadError::Unavailable { because })
     }
 
     /// Whether this node knows that its replica of the stream may lack committed writes: it is cut off from the group, or lagging.
@@ -232,8 +247,8 @@ impl Leaders {
         result.is_ok()
     }
 
-    /// Probes a group if there is a sign that it is unreachable.
-    async fn probe(&self, group: GroupId, connected: &BTreeSet<MemberId>) {
+    /// Probes a group if there is a sign that it is unreachable. Returns the group if it has gone out of reach since the last probe.
+    async fn probe(&self, group: GroupId, connected: &BTreeSet<MemberId>) -> Option<GroupId> {
         let silence = self.groups.time_since_quorum(group);
         let seems_well = match self.groups.leader(group) {
             Leader::ThisNode => silence < self.config.raft.election_max,
@@ -241,7 +256,7 @@ impl Leaders {
             Leader::Unknown => false,
         };
         if seems_well && self.outages.of(group).is_none() {
-            return;
+            return None;
         }
         self.attempt(group, silence).await;
         let outage_min = self.outage_min();
@@ -258,16 +273,18 @@ impl Leaders {
                 because,
                 "group is unreachable; rejecting its requests"
             );
+            return Some(group);
         }
+        None
     }
 }
 
 /// Watches the reachability of all groups, and the lag of this node's replicas, until it is dropped.
-pub(crate) async fn watch(leaders: Arc<Leaders>) {
-    join3(probe_groups(&leaders), leaders.monitor_lag(), leaders.poll_peers()).await;
+pub(crate) async fn watch(leaders: Arc<Leaders>, waiters: Arc<Waiters>) {
+    join3(probe_groups(&leaders, &waiters), leaders.monitor_lag(), leaders.poll_peers()).await;
 }
 
-async fn probe_groups(leaders: &Leaders) {
+async fn probe_groups(leaders: &Leaders, waiters: &Waiters) {
     let since = Instant::now();
     for group in leaders.groups.ids() {
         let outage = Outage::new(since, "this node has just started");
@@ -275,7 +292,10 @@ async fn probe_groups(leaders: &Leaders) {
     }
     loop {
         let connected = leaders.connected();
-        join_all(leaders.groups.ids().map(|group| leaders.probe(group, &connected))).await;
+        let lost = join_all(leaders.groups.ids().map(|group| leaders.probe(group, &connected))).await;
+        if lost.iter().any(Option::is_some) {
+            waiters.wake(|group| lost.contains(&Some(group)));
+        }
         leaders.groups.ticks().wait(PROBE_EVERY).await;
     }
 }

@@ -22,29 +22,11 @@ pub use pipelined::{LargePieces, PipelinedReading};
 /// Ends every stored message of a JSON stream.
 pub const MESSAGE_END: u8 = b'\n';
 
-/// How clients tell a stream from others of the same name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Identity {
-    pub(crate) token: IncarnationToken,
-    /// Whether the stream's group stores commit times, which shows that all nodes know tokens.
-    pub(crate) has_history: bool,
-}
-
-impl Identity {
-    /// The identity of a row of this group.
-    pub(crate) fn of(view: &View, stream: &StreamName, row: &StreamRow) -> Self {
-        Self {
-            token: IncarnationToken::of(stream, row, view.restores()),
-            has_history: view.history().is_some(),
-        }
-    }
-}
-
 /// The bytes of a planned read, to be fetched in order.
 pub struct Reading {
     chain: ForkChain,
     row: Arc<StreamRow>,
-    identity: Identity,
+    token: IncarnationToken,
     plan: ReadPlan,
     /// The offset that the read must not pass. In a JSON stream it lies between two messages.
     before: Option<Offset>,
@@ -73,7 +55,7 @@ const PROBE_BYTES: Quantum = Quantum::new(1..=4096);
 
 impl Reading {
     /// The bytes of a plan, fetched about `piece` bytes at once.
-    pub(super) fn of(chain: ForkChain, row: Arc<StreamRow>, plan: ReadPlan, piece: u64, identity: Identity) -> Self {
+    pub(super) fn of(chain: ForkChain, row: Arc<StreamRow>, plan: ReadPlan, piece: u64, token: IncarnationToken) -> Self {
         debug_assert!(
             plan.incarnation == row.incarnation && plan.start <= plan.end && plan.end <= row.tail,
             "{plan:?} is outside of its stream at {:?}",
@@ -82,7 +64,7 @@ impl Reading {
         Self {
             chain,
             row,
-            identity,
+            token,
             before: None,
             is_page: false,
             at: plan.start,
@@ -95,10 +77,10 @@ impl Reading {
     }
 
     /// The whole blob of a snapshot.
-    pub(super) fn of_snapshot(view: View, snapshot: &SnapshotRef, piece: u64, identity: Identity) -> Self {
+    pub(super) fn of_snapshot(view: View, snapshot: &SnapshotRef, piece: u64, token: IncarnationToken) -> Self {
         let blob = Arc::new(StreamRow::from_snapshot(snapshot));
         let whole = ReadPlan::of(&blob, blob.earliest, blob.tail);
-        Self::of(ForkChain::alone(view, snapshot.blob), blob, whole, piece, identity)
+        Self::of(ForkChain::alone(view, snapshot.blob), blob, whole, piece, token)
     }
 
     /// The same, with the offset that it must not pass.
@@ -184,13 +166,7 @@ impl Reading {
     /// The token of the incarnation that is read.
     #[must_use]
     pub fn token(&self) -> IncarnationToken {
-        self.identity.token
-    }
-
-    /// Whether the stream's group stored commit times when the read began.
-    #[must_use]
-    pub fn has_history(&self) -> bool {
-        self.identity.has_history
+        self.token
     }
 
     /// The stream's first byte that is not trimmed.

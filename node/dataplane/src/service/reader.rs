@@ -12,9 +12,10 @@ use node_model::stream::{IncarnationToken, Offset, ReadPosition, StreamName, Str
 
 use super::{
     error::{Bound, ReadError, ReadFailure},
+    expected::Expected,
     fork_chain::ForkChain,
     leaders::Leaders,
-    read::{Identity, LargePieces, Reading},
+    read::{LargePieces, Reading},
     renewals::KeepAlives,
     view::{View, Views},
     write::Writer,
@@ -33,7 +34,7 @@ pub struct Query {
     /// Which part of the stream is read.
     pub window: Window,
     /// The incarnation that the client expects.
-    pub incarnation: Option<IncarnationToken>,
+    pub expected: Expected,
     /// Whether this node's own state will do, which is a true prefix but may be old.
     pub local: bool,
     /// Until when the answer must begin.
@@ -61,7 +62,7 @@ impl Query {
             stream,
             read_from,
             window: Window::default(),
-            incarnation: None,
+            expected: Expected::default(),
             local,
             deadline,
         }
@@ -81,15 +82,15 @@ impl Query {
         let furthest = offset.max(self.window.before.unwrap_or_default());
         match found {
             Ok((_, row, _)) => furthest > row.tail,
-            Err(ReadError::NotFound) => furthest > Offset(0) || self.incarnation.is_some(),
-            Err(ReadError::Gone | ReadError::IncarnationMismatch { .. }) => self.incarnation.is_some(),
+            Err(ReadError::NotFound) => furthest > Offset(0) || self.expected.is_set(),
+            Err(ReadError::Gone | ReadError::IncarnationMismatch { .. }) => self.expected.is_set(),
             Err(_) => false,
         }
     }
 }
 
 /// A stream that was looked up, and its group.
-pub(super) type Found = (View, Arc<StreamRow>, Identity);
+pub(super) type Found = (View, Arc<StreamRow>, IncarnationToken);
 
 /// The state of a stream, without its bytes.
 pub struct Head {
@@ -203,10 +204,10 @@ impl Reader {
     }
 
     async fn attempt(self: &Arc<Self>, query: &Query, framing: &impl Framing) -> Result<Reading, ReadError> {
-        let (view, row, identity) = self.lookup(query).await?;
-        let mut reading = self.plan_as(query, view, row, identity).await?;
+        let (view, row, token) = self.lookup(query).await?;
+        let mut reading = self.plan_as(query, view, row, token).await?;
         if !framing.limit(&mut reading).await? {
-            let (bound, token) = (Bound::Offset, identity.token);
+            let (bound, token) = (Bound::Offset, token);
             return Err(ReadError::InsideMessage { bound, token });
         }
         if framing.sends_data(&reading) {
@@ -221,15 +222,15 @@ impl Reader {
     /// See [`ReadError`].
     pub async fn head(self: &Arc<Self>, query: &Query) -> Result<Head, ReadError> {
         retrying(|| async {
-            let (view, mut row, identity) = self.find(query, false).await?;
+            let (view, mut row, token) = self.find(query, false).await?;
             let mut start = None;
             if query.selects_start() {
-                let reading = self.plan_as(query, view, row, identity).await?;
+                let reading = self.plan_as(query, view, row, token).await?;
                 (row, start) = (Arc::new(reading.row().clone()), Some(reading.plan().start));
             }
             Ok(Head {
                 row,
-                token: identity.token,
+                token,
                 start,
             })
         })
@@ -253,14 +254,14 @@ impl Reader {
                 let found = self.row(&query.stream, local, query.deadline).await;
                 found.map(|(view, row, _)| (view, row))
             };
-            let found = found.and_then(|(view, row)| {
-                let identity = Identity::of(&view, &query.stream, &row);
-                let current = identity.token;
-                if query.incarnation.is_some_and(|expected| expected != current) {
-                    return Err(ReadError::IncarnationMismatch { current });
+            let found = match found {
+                Ok((view, row)) => {
+                    let token = view.token(&query.stream, &row);
+                    let checked = self.check(query.expected, &row, token, query.deadline).await;
+                    checked.map(|()| (view, row, token))
                 }
-                Ok((view, row, identity))
-            });
+                Err(error) => Err(error),
+            };
             if !local || !query.may_be_ahead_of(&found) {
                 return found;
             }
@@ -275,8 +276,8 @@ impl Reader {
     /// # Errors
     /// When there is nothing to read; see [`ReadError`].
     pub(super) async fn plan(&self, query: &Query, view: View, row: Arc<StreamRow>) -> Result<Reading, ReadError> {
-        let identity = Identity::of(&view, &query.stream, &row);
-        self.plan_as(query, view, row, identity).await
+        let token = view.token(&query.stream, &row);
+        self.plan_as(query, view, row, token).await
     }
 
     async fn plan_as(
@@ -284,21 +285,21 @@ impl Reader {
         query: &Query,
         view: View,
         row: Arc<StreamRow>,
-        identity: Identity,
+        token: IncarnationToken,
     ) -> Result<Reading, ReadError> {
         if query.window.before.is_some() || query.selects_start() {
             // Boxed to keep the future of every read small.
-            return Box::pin(self.plan_window(query, view, row, identity)).await;
+            return Box::pin(self.plan_window(query, view, row, token)).await;
         }
         let config = &self.leaders.config;
         let plan = plan(&row, query.read_from, config.http.max_read);
-        let plan = plan.map_err(|refusal| ReadError::of_offset(refusal, identity.token))?;
+        let plan = plan.map_err(|refusal| ReadError::of_offset(refusal, token))?;
         // One byte more: a read of whole messages looks at what stands before the first.
         let from = Offset(plan.start.0.saturating_sub(1));
         let chain = self
             .fork_chain(&view, &query.stream, &row, from, query.deadline)
             .await?;
-        Ok(Reading::of(chain, row, plan, config.cache.read_piece, identity))
+        Ok(Reading::of(chain, row, plan, config.cache.read_piece, token))
     }
 
     /// The fork chain of a stream, back to the source that has the byte at `from`.
@@ -318,21 +319,22 @@ impl Reader {
         Ok(chain)
     }
 
-    /// Whether a stream lacks both its first data and a snapshot, although it or one of its sources uses snapshots.
+    /// Whether a stream lacks its first data, and it or one of its sources uses snapshots: the rest is only a part of its state.
     ///
     /// # Errors
     /// If the source of a fork cannot be read.
-    pub async fn has_incomplete_state(&self, mut row: Arc<StreamRow>, deadline: Instant) -> Result<bool, ReadError> {
-        if row.snapshot.is_some() || row.earliest == Offset(0) {
+    pub async fn lacks_beginning(&self, row: &StreamRow, deadline: Instant) -> Result<bool, ReadError> {
+        if row.earliest == Offset(0) {
             return Ok(false);
         }
-        while !row.uses_snapshots() {
-            let Some(base) = &row.base else { return Ok(false) };
-            let source = Box::pin(ForkChain::source(&self.leaders, &self.views, base, deadline)).await?;
+        let (mut uses_snapshots, mut base) = (row.uses_snapshots(), row.base.clone());
+        while let Some(fork) = base.filter(|_| !uses_snapshots) {
+            let source = Box::pin(ForkChain::source(&self.leaders, &self.views, &fork, deadline)).await?;
             // A source outlives its forks.
-            (_, row) = source.ok_or(ReadError::NotFound)?;
+            let (_, source) = source.ok_or(ReadError::NotFound)?;
+            (uses_snapshots, base) = (source.uses_snapshots(), source.base.clone());
         }
-        Ok(true)
+        Ok(uses_snapshots)
     }
 
     /// Looks up a stream to read it, which may prolong its lifetime.

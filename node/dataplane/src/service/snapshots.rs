@@ -10,7 +10,7 @@ use node_raftstore::replication::{GroupView, Leader};
 use super::{
     error::ReadError,
     leftovers::Leftovers,
-    read::{Identity, Reading},
+    read::Reading,
     reader::{Query, Reader, retrying},
     view::Held,
     window::retained,
@@ -36,7 +36,7 @@ impl Reader {
         };
         // All holds are of one moment, after the barrier.
         let Held { view, row, holds } = retrying(attempt).await?;
-        let identity = Identity::of(&view, stream, &row);
+        let token = view.token(stream, &row);
         let mut holds = holds.into_iter();
         let piece = self.leaders.config.cache.read_piece;
         let start = row.snapshot.as_ref().map_or(row.earliest, |newest| newest.offset);
@@ -49,13 +49,13 @@ impl Reader {
             closed: row.closed.is_some(),
         };
         let chain = self.fork_chain(&view, stream, &row, start, deadline).await?;
-        let rest = Reading::of(chain, row.clone(), plan, piece, identity)
+        let rest = Reading::of(chain, row.clone(), plan, piece, token)
             .holding(holds.next())
             .keeping(self.keep_alive(stream, row.lifetime));
         let Some(newest) = row.snapshot.as_deref() else {
             return Ok((row, None, rest));
         };
-        let snapshot = Reading::of_snapshot(view, newest, piece, identity).holding(holds.next());
+        let snapshot = Reading::of_snapshot(view, newest, piece, token).holding(holds.next());
         Ok((row, Some(snapshot), rest))
     }
 

@@ -40,5 +40,5 @@ pub fn watch_fitness(service: &Service) -> Task {
 }
 
 pub fn watch_reachability(service: &Service) -> Task {
-    Box::pin(reachability::watch(service.leaders.clone()))
+    Box::pin(reachability::watch(service.leaders.clone(), service.waiters.clone()))
 }

@@ -166,7 +166,16 @@ impl Waiters {
     /// Ends all waits, now and later.
     pub fn end(&self) {
         self.over.store(true, Ordering::SeqCst);
-        self.each(|topic| topic.notify(None));
+        self.wake(|_| true);
+    }
+
+    /// Makes the readers of some groups, and those of all prefixes, look again.
+    pub(super) fn wake(&self, is_affected: impl Fn(GroupId) -> bool) {
+        self.each(|topic| {
+            if is_affected(topic.group) {
+                topic.notify(None);
+            }
+        });
         self.prefixes.invalidate();
     }
 

@@ -11,7 +11,7 @@ use node_raftstore::replication;
 use super::{
     error::{Bound, ReadError, ReadFailure},
     fork_chain::ForkChain,
-    read::{Identity, MESSAGE_END, Reading},
+    read::{MESSAGE_END, Reading},
     reader::{Query, Reader, Window},
     view::{Handler, Held, View},
 };
@@ -30,10 +30,10 @@ impl Reader {
         query: &Query,
         view: View,
         row: Arc<StreamRow>,
-        mut identity: Identity,
+        token: IncarnationToken,
     ) -> Result<Reading, ReadError> {
         let (config, stream, deadline) = (&self.leaders.config, &query.stream, query.deadline);
-        let (before, token) = (query.window.before, identity.token);
+        let (before, token) = (query.window.before, token);
         let selecting = query.selects_start().then_some(query.window);
         let Window {
             tail,
@@ -43,7 +43,6 @@ impl Reader {
         } = selecting.unwrap_or_default();
         if since_ms.is_some() {
             wait_for_history(&view, deadline).await?;
-            identity.has_history = true;
         }
         let Held { view, row, holds } = match selecting {
             Some(_) => retained(&view, query, &row).await?,
@@ -86,7 +85,7 @@ impl Reader {
             Some(page) => ReadPlan::of(&row, page.start, end),
             None => ReadPlan::of(&row, start, Offset(start.0.saturating_add(max_read)).min(end)),
         };
-        let mut reading = Reading::of(chain, row, plan, config.cache.read_piece, identity).ending_before(before);
+        let mut reading = Reading::of(chain, row, plan, config.cache.read_piece, token).ending_before(before);
         // A trim would abort the response. A long one is left to that risk, or a slow client could keep space from being freed.
         let is_short = (1..=config.cache.read_piece).contains(&plan.len());
         if let Some(hold) = holds.into_iter().next().filter(|_| is_short) {

@@ -55,7 +55,9 @@ impl Evaluation<'_> {
             status: CopyStatus::Partial,
             created_ms: before.first_created_ms(),
             used_ms: 0,
+            end: None,
         });
+        origin.end = import.records_end.then_some(end).or(origin.end);
         origin.source.cluster = import.source.cluster.or(origin.source.cluster);
         if created_ms > 0 {
             origin.created_ms = created_ms;

@@ -67,6 +67,7 @@ impl Command {
         };
         match &self.op {
             Op::RewindTime | Op::RewindTimers => VERSION_REWIND,
+            Op::Import(import) if import.records_end => VERSION_REWIND,
             Op::Discard | Op::Import(_) | Op::RestartTtl { .. } => VERSION_ATTEMPTS,
             Op::Carve(_) | Op::Fork(ForkOp::Narrow(_)) => VERSION_ATTEMPTS,
             Op::Append(append) if append.is_claim(self.body_len()) => VERSION_ATTEMPTS,
@@ -153,6 +154,9 @@ impl Command {
                 let (mut external, options, mut command, lifecycle, frame_lens) =
                     versioned::decode(what, version, meta)?;
                 set_frame_lens(&mut command, &mut external, frame_lens)?;
+                if let Op::Import(import) = &mut command.op {
+                    import.records_end = version == VERSION_REWIND;
+                }
                 let options = WriteOptions { lifecycle, ..options };
                 (external, Self { options, ..command })
             }

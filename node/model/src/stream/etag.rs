@@ -14,7 +14,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{limits::CONDITION_TAGS_MAX, position::StreamPosition};
+use super::{limits::CONDITION_TAGS_MAX, offset::Offset, position::StreamPosition};
 
 /// Identifies the bytes `start..end` of one incarnation of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,7 +147,7 @@ pub struct Tag {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BadCondition {
     /// Not a list of entity tags.
-    #[error("expected * or a comma-separated list of quoted entity tags, as returned in ETag")]
+    #[error("expected * or a comma-separated list of quoted entity tags, as returned in ETag, or one quoted offset")]
     Syntax,
     /// More than [`CONDITION_TAGS_MAX`].
     #[error("too many entity tags; the limit is {CONDITION_TAGS_MAX}")]
@@ -195,6 +195,25 @@ impl Condition {
         } else {
             Ok(Self::Tags(tags))
         }
+    }
+
+    /// The condition that an incarnation ends at this offset, open or closed.
+    #[must_use]
+    pub fn ends_at(position: &StreamPosition, tail: Offset) -> Self {
+        let tag = |closed| Tag {
+            weak: false,
+            etag: StreamPosition { tail, closed, ..*position }.etag(),
+        };
+        Self::Tags([false, true].map(tag).into())
+    }
+
+    /// The same with strong tags. A write asks only where the stream ends, and compression, which weakens a tag, does not change that.
+    #[must_use]
+    pub fn strengthened(mut self) -> Self {
+        if let Self::Tags(tags) = &mut self {
+            tags.iter_mut().for_each(|tag| tag.weak = false);
+        }
+        self
     }
 
     /// `If-Match` on a write: whether the stream is still where the client saw it. A strong tag of this incarnation

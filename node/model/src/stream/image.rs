@@ -34,6 +34,9 @@ const VERSION_ENDINGS: u8 = 5;
 /// Version byte of a block with rows of log format 12. The layout is that of [`VERSION_ENDINGS`].
 const VERSION_ATTEMPTS: u8 = 6;
 
+/// Version byte of a block with rows of log format 13. The layout is that of [`VERSION_ENDINGS`].
+const VERSION_COPIED_END: u8 = 7;
+
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ImageRow {
@@ -115,6 +118,7 @@ enum Extension {
     Producer(TransientState),
     Copy(Lifecycle, Origin),
     Reference(RangeSet),
+    CopyWithEnd(Lifecycle, Origin, Offset),
 }
 
 impl ImageRow {
@@ -141,8 +145,9 @@ impl ImageRow {
 
     fn extension(&self) -> Option<Extension> {
         match self {
-            Self::Stream { row, .. } => match &row.origin {
-                Some(origin) => Some(Extension::Copy(row.lifecycle, **origin)),
+            Self::Stream { row, .. } => match row.origin.as_deref().copied() {
+                Some(origin @ Origin { end: Some(end), .. }) => Some(Extension::CopyWithEnd(row.lifecycle, origin, end)),
+                Some(origin) => Some(Extension::Copy(row.lifecycle, origin)),
                 None => (row.lifecycle != Lifecycle::default()).then_some(Extension::Stream(row.lifecycle)),
             },
             Self::Producer { producer_state, .. } => producer_state.transient.map(Extension::Producer),
@@ -162,16 +167,16 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
             .any(|row| matches!(row, ImageRow::Subscription(row) if row.log_format() >= log_format))
     };
     if rows.iter().any(ImageRow::needs_endings) {
-        let version = if needs(super::LOG_FORMAT_ATTEMPTS) || rows.iter().any(ImageRow::needs_attempts) {
+        let extensions = rows.iter().enumerate();
+        let extensions: Vec<_> = extensions.filter_map(|(at, row)| Some((at, row.extension()?))).collect();
+        let version = if extensions.iter().any(|(_, it)| matches!(it, Extension::CopyWithEnd(..))) {
+            VERSION_COPIED_END
+        } else if needs(super::LOG_FORMAT_ATTEMPTS) || rows.iter().any(ImageRow::needs_attempts) {
             VERSION_ATTEMPTS
         } else {
             VERSION_ENDINGS
         };
-        let extensions = rows
-            .iter()
-            .enumerate()
-            .filter_map(|(at, row)| Some((at, row.extension()?)));
-        return versioned::encode(version, &(rows, json_modes, extensions.collect::<Vec<_>>()));
+        return versioned::encode(version, &(rows, json_modes, extensions));
     }
     if needs(super::LOG_FORMAT_POOLS) {
         return versioned::encode(VERSION_POOLS, &(rows, json_modes));
@@ -197,14 +202,18 @@ pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
             let (rows, json_modes) = versioned::decode(what, found, block)?;
             (rows, json_modes, Vec::new())
         }
-        Some(&VERSION_ENDINGS) => versioned::decode(what, VERSION_ENDINGS, block)?,
-        _ => versioned::decode(what, VERSION_ATTEMPTS, block)?,
+        Some(&found @ (VERSION_ENDINGS | VERSION_ATTEMPTS)) => versioned::decode(what, found, block)?,
+        _ => versioned::decode(what, VERSION_COPIED_END, block)?,
     };
     for (at, extension) in extensions {
         match (rows.get_mut(at), extension) {
             (Some(ImageRow::Stream { row, .. }), Extension::Stream(lifecycle)) => row.lifecycle = lifecycle,
             (Some(ImageRow::Stream { row, .. }), Extension::Copy(lifecycle, origin)) => {
                 (row.lifecycle, row.origin) = (lifecycle, Some(Box::new(origin)));
+            }
+            (Some(ImageRow::Stream { row, .. }), Extension::CopyWithEnd(lifecycle, origin, end)) => {
+                let end = Some(end);
+                (row.lifecycle, row.origin) = (lifecycle, Some(Box::new(Origin { end, ..origin })));
             }
             (Some(ImageRow::Producer { producer_state, .. }), Extension::Producer(transient)) => {
                 producer_state.transient = Some(transient);

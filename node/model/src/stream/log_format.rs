@@ -34,7 +34,7 @@ pub const LOG_FORMAT_STORAGE: u8 = 11;
 /// that keep only that.
 pub const LOG_FORMAT_ATTEMPTS: u8 = 12;
 
-/// The first format in which an operator may set the time of a group back.
+/// The first format in which an operator may set the time of a group back, and a copy keeps where its imported data ends.
 pub const LOG_FORMAT_REWIND: u8 = 13;
 
 /// The newest format that this program reads. It reads all older ones, too.

@@ -28,6 +28,19 @@ impl fmt::Display for Offset {
     }
 }
 
+/// An offset as clients get it: `OFFSET~TOKEN`. Only one without a known incarnation is plain.
+#[derive(Debug, Clone, Copy)]
+pub struct PrintedOffset(pub Offset, pub Option<IncarnationToken>);
+
+impl fmt::Display for PrintedOffset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self(offset, Some(token)) => write!(f, "{offset}~{token}"),
+            Self(offset, None) => offset.fmt(f),
+        }
+    }
+}
+
 /// Where a read begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReadPosition {
@@ -41,7 +54,7 @@ pub enum ReadPosition {
 
 /// The text is no offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("invalid offset: expected -1, now, or a Stream-Next-Offset returned by this server (decimal digits)")]
+#[error("invalid offset: expected -1, now, or a Stream-Next-Offset returned by this server")]
 pub struct BadOffset;
 
 impl Offset {
@@ -82,6 +95,12 @@ impl Offset {
             _ => Err(BadOffset),
         }
     }
+}
+
+/// The number in an offset of Holdfast, with or without its token. `None` for that of another server.
+#[must_use]
+pub fn byte_offset(text: &str) -> Option<u64> {
+    text.split('~').next()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -28,6 +28,9 @@ const VERSION_LIFECYCLE: u8 = 3;
 /// Version byte of the row of a copy: as [`VERSION_LIFECYCLE`], then its [`Origin`].
 const VERSION_ORIGIN: u8 = 4;
 
+/// Version byte of the row of a copy with [`Origin::end`]: as [`VERSION_ORIGIN`], then that.
+const VERSION_COPIED_END: u8 = 5;
+
 /// Version byte of the row of a transient producer: the row, then its [`TransientState`].
 const VERSION_TRANSIENT: u8 = 2;
 
@@ -126,6 +129,9 @@ pub struct Origin {
     pub created_ms: u64,
     /// The source's last use, as of the last pass.
     pub used_ms: u64,
+    /// The tail after the last import that has [recorded it](super::Import::records_end). Stored separately.
+    #[serde(skip)]
+    pub end: Option<Offset>,
 }
 
 /// The stream that is copied.
@@ -265,7 +271,11 @@ impl StreamRow {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         if let Some(origin) = &self.origin {
-            return versioned::encode(VERSION_ORIGIN, &(self, self.json_mode, self.lifecycle, origin));
+            let fields = (self, self.json_mode, self.lifecycle, origin);
+            return match origin.end {
+                None => versioned::encode(VERSION_ORIGIN, &fields),
+                Some(end) => versioned::encode(VERSION_COPIED_END, &(fields, end)),
+            };
         }
         if self.lifecycle != Lifecycle::default() {
             return versioned::encode(VERSION_LIFECYCLE, &(self, self.json_mode, self.lifecycle));
@@ -289,11 +299,17 @@ impl StreamRow {
             let (row, json_mode) = versioned::decode(what, VERSION_MODE, bytes)?;
             return Ok(Self { json_mode, ..row });
         }
-        let ((row, json_mode, lifecycle), origin) = if bytes.first() == Some(&VERSION_LIFECYCLE) {
-            (versioned::decode(what, VERSION_LIFECYCLE, bytes)?, None)
-        } else {
-            let (fields, origin) = versioned::decode(what, VERSION_ORIGIN, bytes)?;
-            (fields, Some(origin))
+        let ((row, json_mode, lifecycle), origin) = match bytes.first() {
+            Some(&VERSION_LIFECYCLE) => (versioned::decode(what, VERSION_LIFECYCLE, bytes)?, None),
+            Some(&VERSION_ORIGIN) => {
+                let (fields, origin) = versioned::decode(what, VERSION_ORIGIN, bytes)?;
+                (fields, Some(origin))
+            }
+            _ => {
+                let (fields, origin, end) = versioned::decode(what, VERSION_COPIED_END, bytes)?;
+                let end = Some(end);
+                (fields, Some(Box::new(Origin { end, ..origin })))
+            }
         };
         Ok(Self {
             json_mode,

@@ -205,11 +205,8 @@ settings! {
         /// Maximum number of streams in one `/v1/follow` response. The default keeps an event id below 6 KiB, which proxies
         /// accept as a request header. Closed streams count, except under a prefix that is followed with `POST`.
         follow_streams: u64 = 256, Number(1..=1024), Rolling;
-        /// Whether cursors and SSE responses carry the incarnation token, so that unmodified clients get 412 after a stream is
-        /// recreated. Disable it for clients that parse cursors as 64-bit integers, or reject an SSE block without data.
-        identity_in_cursors: bool = true, Boolean, Rolling;
         /// Whether cursors also carry the next offset, so that a read can resume with `cursor` instead of `offset`, as
-        /// with early versions of Ursula. It adds 20 digits to each cursor, and requires `http.identity_in_cursors`.
+        /// with early versions of Ursula. It adds 42 digits to each cursor.
         offset_in_cursors: bool = false, Boolean, Rolling;
         /// Whether reads add `headers.offset`, the end of its append, to each State Protocol event, as the reference server does.
         /// Electric Agents requires it. The stored data does not change.

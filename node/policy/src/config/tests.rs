@@ -131,7 +131,7 @@ fn the_file_of_a_cluster_member_is_valid() {
 
 #[test]
 fn a_boolean_is_true_or_false() {
-    let found = |config: Result<Config, _>| config.ok().map(|config| config.http.identity_in_cursors);
+    let found = |config: Result<Config, _>| config.ok().map(|config| config.http.offset_in_cursors);
     let table = [
         ("false", Some(false)),
         ("true", Some(true)),
@@ -139,9 +139,9 @@ fn a_boolean_is_true_or_false() {
         ("\"off\"", None),
     ];
     for (text, expected) in table {
-        let file = format!("version = 1\nhttp.identity_in_cursors = {text}");
+        let file = format!("version = 1\nhttp.offset_in_cursors = {text}");
         assert_eq!(found(check(&file)), expected, "{text}");
-        let env = [("HOLDFAST_HTTP_IDENTITY_IN_CURSORS", text)];
+        let env = [("HOLDFAST_HTTP_OFFSET_IN_CURSORS", text)];
         assert_eq!(found(check_env("version = 1", &env)), expected, "{text}");
     }
 }

@@ -49,9 +49,6 @@ pub(super) fn violations(config: &Config) -> Vec<(&'static str, String)> {
     sizes(config, &mut found);
     cold_storage(config, &mut found);
     cors_origins(&config.http.cors_origin, &mut found);
-    if config.http.offset_in_cursors && !config.http.identity_in_cursors {
-        found.add("http.offset_in_cursors", "requires http.identity_in_cursors = true");
-    }
     for root in &config.http.stream_roots {
         if let Err(reason) = roots::check(root) {
             found.add("http.stream_roots", format!("invalid root {root:?}: {reason}"));

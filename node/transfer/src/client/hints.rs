@@ -32,6 +32,9 @@ pub(super) fn message(code: &str, original: String, fields: &Value) -> String {
         "content_type_mismatch" => format!("the stream's content type is {}: correct or omit -t", field("expected")),
         "bad_content_type" => "invalid content type: -t takes text, json, bytes, or a media type such as text/csv".into(),
         "bad_offset" => "invalid --offset: use -1, now, or an offset that the server returned".into(),
+        "offset_trimmed" if fields["snapshot"].is_string() => {
+            "the beginning of this stream is only in its snapshot: read it with --offset snapshot".into()
+        }
         "offset_trimmed" => format!("this data was trimmed: continue with --offset {}", field("earliest")),
         "offset_beyond_tail" => format!("--offset is past the end of the stream, which is {}", field("tail")),
         "body_too_large" | "json_message_too_large" => {

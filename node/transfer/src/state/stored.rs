@@ -83,7 +83,7 @@ stored! {
         created_by, closed_by => request;
     }
     struct stream::copy::Origin {
-        source, status, used_ms => CopyOrigins;
+        source, status, used_ms, end => CopyOrigins;
         created_ms => CommitTimes;
     }
     enum stream::Lifetime { Forever, Ttl, ExpiresAt => Timeouts; }

@@ -138,6 +138,8 @@ impl Definition {
 
     async fn put(&self, api: Api<'_>, mut body: Value) -> Result<(), Failure> {
         let first = &self.streams[..self.streams.len().min(BATCH_MAX)];
+        // A description omits this value, which is not the default.
+        body["fork_start"] = "earliest".into();
         for (key, value) in &self.settings {
             body[key] = value.clone();
         }

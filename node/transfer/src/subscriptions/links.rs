@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use net::rt::Quantum;
-use node::stream::StreamName;
+use node::stream::{Offset, StreamName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -44,7 +44,7 @@ impl Step {
         json!({
             "path": self.stream.path(),
             "action": self.action,
-            "acked_offset": position.map(|position| &position.acked_offset),
+            "acked_offset": position.and_then(Position::acked).map(|acked| Offset(acked).to_string()),
             // Where it is unknown, a close counts as finished with the data before it.
             "close_acked": position.map(|position| position.close_acked != Some(false)),
         })

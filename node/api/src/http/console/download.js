@@ -12,9 +12,10 @@ const REVOKE_MS = 60_000;
  * JSON messages become one line each; other records keep their bytes.
  * @param {import("./records.js").StreamRecord[]} records
  * @param {boolean} hasEnvelopes
+ * @param {string} incarnation
  */
-function encode(records, hasEnvelopes) {
-  const padded = (offset) => `"${String(offset).padStart(20, "0")}"`;
+function encode(records, hasEnvelopes, incarnation) {
+  const padded = (offset) => `"${String(offset).padStart(20, "0")}~${incarnation}"`;
   const line = ({ offset, next, time, json }) =>
     (hasEnvelopes ? `{"offset":${padded(offset)},"time":${JSON.stringify(time)},"value":${json},"next":${padded(next)}}\n` : `${json}\n`);
   return new Blob(records[0]?.bytes ? records.map(({ bytes }) => bytes) : [records.map(line).join("")]);
@@ -46,7 +47,7 @@ export function openDownload(reader, name, list) {
     ],
     action: "Download",
     async submit(form, signal) {
-      const toBlob = (records) => encode(records, form.has("envelopes"));
+      const toBlob = (records) => encode(records, form.has("envelopes"), reader.incarnation);
       const parts = form.get("range") === "all" ? await readAll(reader, toBlob, progress, signal) : [toBlob(displayed)];
       const extension = reader.isJson ? "ndjson" : list.kind === "text" ? "txt" : "bin";
       // This type keeps a browser from rendering the content in the console's origin.

@@ -1,5 +1,5 @@
 // Reads one incarnation of a stream in pages, forwards and backwards, and writes to it.
-import { detectKind, split } from "./records.js";
+import { bytesBefore, detectKind, split } from "./records.js";
 import { read, Refused, send } from "./server.js";
 
 /**
@@ -39,7 +39,7 @@ export class StreamReader extends EventTarget {
   /** Reads the stream's metadata. */
   async refresh(signal) {
     const { headers } = await this.#request({}, { method: "HEAD", signal });
-    const number = (name) => (headers.has(name) ? Number(headers.get(name)) : undefined);
+    const number = (name) => (headers.has(name) ? bytesBefore(headers.get(name)) : undefined);
     this.type = headers.get("content-type");
     this.isJson = headers.get("stream-mode") === "json" || /^application\/json\s*(;|$)/i.test(this.type);
     this.policy = {
@@ -56,7 +56,8 @@ export class StreamReader extends EventTarget {
   async detectKind(signal) {
     if (this.isJson) return "json";
     if (/^text\//i.test(this.type)) return "text";
-    const { body } = await this.#request({ max_bytes: SAMPLE_BYTES }, { as: "arrayBuffer", signal });
+    const sample = () => this.#request({ offset: this.earliest, max_bytes: SAMPLE_BYTES }, { as: "arrayBuffer", signal });
+    const { body } = await this.#despiteTrims(sample);
     return detectKind(new Uint8Array(body));
   }
 
@@ -104,7 +105,7 @@ export class StreamReader extends EventTarget {
   async offsetAt(time, signal) {
     // Unlike HEAD, a GET explains its errors.
     const { headers } = await this.#request({ since: time.toISOString(), max_bytes: 1 }, { signal });
-    return Number(headers.get("stream-offset"));
+    return bytesBefore(headers.get("stream-offset"));
   }
 
   /** The offset of the JSON message that contains a byte. */
@@ -114,7 +115,7 @@ export class StreamReader extends EventTarget {
       let at = this.earliest;
       while (at <= wanted && at < this.tail) {
         const { headers } = await this.#request({ offset: at, max_bytes: wanted + 1 - at }, { signal });
-        at = Number(headers.get("stream-next-offset"));
+        at = bytesBefore(headers.get("stream-next-offset"));
       }
       return at;
     });
@@ -158,8 +159,8 @@ export class StreamReader extends EventTarget {
   async #page(query, kind, options) {
     const envelope = kind === "json" || undefined;
     const { headers, body } = await this.#request({ ...query, envelope }, { as: "arrayBuffer", ...options });
-    const next = Number(headers.get("stream-next-offset"));
-    const offset = body.byteLength ? Number(headers.get("stream-offset")) : next;
+    const next = bytesBefore(headers.get("stream-next-offset"));
+    const offset = body.byteLength ? bytesBefore(headers.get("stream-offset")) : next;
     const isComplete = headers.has("stream-up-to-date") || headers.has("stream-closed");
     return { offset, next, records: split(new Uint8Array(body), offset, kind), isComplete };
   }
@@ -177,8 +178,8 @@ export class StreamReader extends EventTarget {
       throw new Refused(response.status, undefined, "a node of an earlier version handled this request; reload when it is upgraded");
     }
     this.incarnation ??= headers.get("stream-incarnation");
-    this.earliest = Math.max(this.earliest, Number(headers.get("stream-earliest-offset")));
-    this.tail = Math.max(this.tail, Number(headers.get("stream-next-offset")));
+    this.earliest = Math.max(this.earliest, bytesBefore(headers.get("stream-earliest-offset")));
+    this.tail = Math.max(this.tail, bytesBefore(headers.get("stream-next-offset")));
     this.isClosed ||= headers.has("stream-closed");
     this.closeReason ??= headers.get("stream-close-reason");
     this.#changed();
@@ -188,7 +189,7 @@ export class StreamReader extends EventTarget {
   /** Updates the state from an error. The response to a HEAD has no body, and therefore no error code. */
   #failed(error) {
     if (error.code === "offset_trimmed") {
-      this.earliest = Math.max(this.earliest, Number(error.headers.get("stream-earliest-offset")));
+      this.earliest = Math.max(this.earliest, bytesBefore(error.headers.get("stream-earliest-offset")));
       this.tail = Math.max(this.tail, this.earliest);
     } else if ([404, 410, 412].includes(error.status)) {
       error.code ??= { 404: "stream_not_found", 410: "stream_gone", 412: "incarnation_mismatch" }[error.status];

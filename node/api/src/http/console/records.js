@@ -81,7 +81,7 @@ function lineEnd(bytes, begin) {
 function openEnvelope(text) {
   const [begin, end] = [text.indexOf(VALUE_KEY), text.lastIndexOf(',"next":')];
   const { offset, next, time } = JSON.parse(text.slice(0, begin) + text.slice(end));
-  return { offset: Number(offset), next: Number(next), time, json: text.slice(begin + VALUE_KEY.length, end) };
+  return { offset: bytesBefore(offset), next: bytesBefore(next), time, json: text.slice(begin + VALUE_KEY.length, end) };
 }
 
 /** The texts of the elements of a JSON array. */
@@ -103,3 +103,9 @@ function elementsOf(text) {
   }
   return found;
 }
+
+/**
+ * The number in an offset, without its incarnation. 0 if there is none.
+ * @param {string | null} offset
+ */
+export const bytesBefore = (offset) => Number(offset?.split("~")[0] ?? 0);

@@ -284,8 +284,7 @@ impl Events {
     }
 
     /// Adds an item with data, and moves its stream past it.
-    fn add_data(&mut self, round: &mut Round, key: Key, mut data: Data) -> Result<(), ReadFailure> {
-        data.omitted_snapshot = self.follower.omitted_snapshot(key);
+    fn add_data(&mut self, round: &mut Round, key: Key, data: Data) -> Result<(), ReadFailure> {
         let was_known = self.follower.is_known(key);
         let Some(progress) = self.follower.advance(key, &data.plan, data.next) else {
             return Ok(());

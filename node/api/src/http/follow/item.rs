@@ -7,12 +7,11 @@ use node_dataplane::service::{
     follow::{Gap, PlannedRead, Progress},
     read::Reading,
 };
-use node_model::stream::{CloseReason, IncarnationToken, Offset, ReadPlan, StreamName};
+use node_model::stream::{PrintedOffset, CloseReason, IncarnationToken, Offset, ReadPlan, StreamName};
 
 use crate::http::{
     json,
     live::event::{EventEncoding, base64},
-    offsets::PrintedOffset,
     refusal,
     rewrite::{Encoder, Form},
 };
@@ -29,15 +28,12 @@ pub(in crate::http) struct Format {
 }
 
 /// How the data of an item is encoded.
-#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 #[derive(Clone, Copy)]
 pub(in crate::http) struct Encoding {
     /// Whether messages of JSON streams are wrapped in envelopes.
     pub(in crate::http) envelope: bool,
     /// `http.state_offsets`
     pub(in crate::http) state_offsets: bool,
-    /// Whether offsets have their token.
-    pub(in crate::http) qualified: bool,
     /// Whether `sizes` and `times` replace the envelopes.
     pub(in crate::http) compact: bool,
 }
@@ -54,8 +50,6 @@ pub(super) struct Data {
     close_reason: Option<CloseReason>,
     /// The messages that did not fit into `encoded`.
     pub(super) rest: Option<Messages>,
-    /// The offset of a snapshot with data that the client misses.
-    pub(super) omitted_snapshot: Option<Offset>,
 }
 
 /// An array of JSON messages that is encoded in steps.
@@ -106,13 +100,12 @@ impl Encoding {
             is_base64: encoding == EventEncoding::Base64,
             close_reason: reading.row().close_reason().filter(|_| plan.closed),
             rest: None,
-            omitted_snapshot: None,
         };
         if encoding == EventEncoding::Json {
             let form = Form {
                 envelope: self.envelope,
                 state_offsets: self.state_offsets,
-                qualifier: self.qualifier(token),
+                token,
             };
             let encoder = match self.compact {
                 true => Some(Encoder::compact(form)),
@@ -143,10 +136,6 @@ impl Encoding {
         }
         Ok(data)
     }
-
-    fn qualifier(self, token: IncarnationToken) -> Option<IncarnationToken> {
-        self.qualified.then_some(token)
-    }
 }
 
 impl Format {
@@ -161,7 +150,6 @@ impl Format {
         if let Some(reason) = data.close_reason {
             write(out, format_args!(r#","closeReason":"{}""#, reason.as_str()));
         }
-        self.write_snapshot_offset(out, data.token, data.omitted_snapshot);
         if data.is_base64 {
             out.extend_from_slice(br#","encoding":"base64""#);
         }
@@ -175,20 +163,16 @@ impl Format {
     /// Writes the item for skipped data. `cause` is its last member.
     pub(super) fn write_gap(&self, out: &mut Vec<u8>, stream: &StreamName, gap: Gap, cause: &str) {
         self.open(out, stream, gap.token, gap.from, gap.to);
-        self.write_snapshot_offset(out, gap.token, gap.snapshot);
-        write(out, format_args!(",{cause}}}"));
-    }
-
-    fn write_snapshot_offset(&self, out: &mut Vec<u8>, token: IncarnationToken, offset: Option<Offset>) {
-        if let Some(offset) = offset {
-            let offset = PrintedOffset(offset, self.encoding.qualifier(token));
+        if let Some(offset) = gap.snapshot {
+            let offset = PrintedOffset(offset, Some(gap.token));
             write(out, format_args!(r#","snapshotOffset":"{offset}""#));
         }
+        write(out, format_args!(",{cause}}}"));
     }
 
     fn open(&self, out: &mut Vec<u8>, stream: &StreamName, token: IncarnationToken, from: Offset, to: Offset) {
         self.write_name(out, stream);
-        let [from, to] = [from, to].map(|offset| PrintedOffset(offset, self.encoding.qualifier(token)));
+        let [from, to] = [from, to].map(|offset| PrintedOffset(offset, Some(token)));
         write(
             out,
             format_args!(r#","incarnation":"{token}","offset":"{from}","streamNextOffset":"{to}""#),

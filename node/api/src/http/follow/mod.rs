@@ -149,6 +149,9 @@ impl Session {
         if !self.events.has_started {
             return Poll::Ready(Due::Event);
         }
+        if self.events.follower.has_lost_a_group() {
+            return Poll::Ready(Due::End);
+        }
         self.heartbeats.watch_input(cx);
         if let Poll::Ready(heartbeat) = self.heartbeats.poll_next(cx) {
             return Poll::Ready(heartbeat.map_or(Due::End, Due::Heartbeat));

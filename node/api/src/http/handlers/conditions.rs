@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
-use node_dataplane::service::log_format::{self, UpgradeUnfinished};
+use node_dataplane::service::{
+    Expected, Query,
+    log_format::{self, UpgradeUnfinished},
+    reader::Head,
+};
 use node_model::stream::{
     Command, Condition, IncarnationToken, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY,
-    LOG_FORMAT_STORAGE, LifecycleOptions, Op, StreamName, StreamPosition, StreamRow, same_content_type,
+    LOG_FORMAT_STORAGE, LifecycleOptions, Op, ReadPosition, StreamName, StreamPosition, StreamRow, same_content_type,
 };
 
 use super::context::Context;
@@ -60,6 +64,31 @@ pub(super) async fn require_support(cx: &Context, write: &Write) -> Result<(), A
         require_upgrade(cx).await?;
     }
     Ok(())
+}
+
+/// Turns the offset in `If-Match` into entity tags, which the state machine compares.
+pub(super) async fn resolve_offset(cx: &Context, write: &mut Write) -> Result<(), ApiError> {
+    let Some((tail, token)) = write.options.if_tail else {
+        return Ok(());
+    };
+    let expected = Expected::of(write.options.incarnation).at(ReadPosition::At(tail), token);
+    // Any replica that has the incarnation of a token will do.
+    let head = look_up(cx, &write.stream, expected, token.is_some()).await?;
+    if let Some(condition) = write.if_match() {
+        *condition = Some(Condition::ends_at(&head.row.position(), tail));
+    }
+    // Otherwise a successor would reject it as a conflict, which its writer would try to resolve.
+    write.options.incarnation = write.options.incarnation.or(token.and(Some(head.token)));
+    require_upgrade(cx).await
+}
+
+/// The state of a stream, which must be as `expected`.
+pub(super) async fn look_up(cx: &Context, stream: &StreamName, expected: Expected, local: bool) -> Result<Head, ApiError> {
+    let query = Query {
+        expected,
+        ..Query::new(stream.clone(), ReadPosition::Start, local, cx.deadline())
+    };
+    cx.node.reader.head(&query).await.map_err(refusal::read_failed)
 }
 
 /// The linearizable row of a stream, and its position with its token, which must be `expected` if that is given.

@@ -188,15 +188,9 @@ impl Shared {
         local && self.node.leaders.is_stale(stream)
     }
 
-    /// What cursors are bound to. Nothing before the stream's group `has_history`: an older node rejects an event id with a token.
-    pub(super) fn cursor_identity(
-        &self,
-        stream: &StreamName,
-        token: IncarnationToken,
-        has_history: bool,
-    ) -> Option<StreamIdentity> {
-        let config = &self.node.config.http;
-        (has_history && config.identity_in_cursors)
-            .then(|| StreamIdentity::new(stream, token).with_offset(config.offset_in_cursors))
+    /// What cursors need to carry offsets, with `http.offset_in_cursors`.
+    pub(super) fn cursor_identity(&self, stream: &StreamName, token: IncarnationToken) -> Option<StreamIdentity> {
+        let has_offsets = self.node.config.http.offset_in_cursors;
+        has_offsets.then(|| StreamIdentity::new(stream, token))
     }
 }

@@ -5,8 +5,8 @@ use futures_util::{StreamExt, stream};
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 use node_dataplane::copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import};
-use node_dataplane::service::{Query, ReadFailure, claim_order, copy::PageRequest, log_format, read::Reading};
-use node_model::stream::{
+use node_dataplane::service::{Expected, Query, ReadFailure, claim_order, copy::PageRequest, log_format, read::Reading};
+use node_model::stream::{LOG_FORMAT_REWIND, 
     Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
 };
 use node_policy::access::{Account, Grant, Quota, Right, Target};
@@ -57,7 +57,7 @@ pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpRes
 
 pub(super) async fn page(cx: &Context, head: &Parts, name: &StreamName, request: &PageRequest) -> HttpResult {
     let query = Query {
-        incarnation: headers::incarnation(&head.headers)?,
+        expected: Expected::of(headers::incarnation(&head.headers)?),
         ..Query::new(name.clone(), ReadPosition::Start, false, cx.deadline())
     };
     let found = cx.node.reader.page(&query, request).await;
@@ -98,7 +98,8 @@ pub(super) async fn import(
     let expected = headers::incarnation(&head.headers)?;
     let is_conditional = headers::flag(&head.headers, &STREAM_IF_UNMODIFIED, "Stream-If-Unmodified")?;
     conditions::require_attempts(cx).await?;
-    let (import, data, mut held) = receive(cx, head, body).await?;
+    let (mut import, data, mut held) = receive(cx, head, body).await?;
+    import.records_end = cx.node.membership.log_format() >= LOG_FORMAT_REWIND;
     let (row, position) = conditions::row(cx, &name, expected).await?;
     if row.is_json() {
         check_boundaries(&import, &data)?;

@@ -6,11 +6,8 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, header, request::Parts};
 use http_body::Body;
 use net::serve::InputEnd;
-use node_dataplane::service::{
-    follow::{Claims, FollowError, Follower, Start},
-    log_format,
-};
-use node_model::stream::{LOG_FORMAT_HISTORY, StreamName};
+use node_dataplane::service::follow::{Claims, FollowError, Follower, Start};
+use node_model::stream::StreamName;
 use node_policy::budget::Holder;
 
 use super::{context::Context, plus_signs};
@@ -81,10 +78,6 @@ async fn respond(
     let (mut usage, lease) = admitted.unzip();
     let lease = lease.or_else(|| Lease::while_unprotected(&cx.node));
     let has_ids = !matches!(request.query.start, Start::Positions(_));
-    if options.qualified {
-        let upgraded = log_format::wait_for(&node.membership, LOG_FORMAT_HISTORY).await;
-        upgraded.map_err(|_| refusal::upgrade_unfinished())?;
-    }
     let claims = Claims {
         slots: node.waiters.slots.claim(cx.client).held_by(&holder),
         turn: cx.follower_turns.claim(cx.client).held_by(&holder),
@@ -108,7 +101,6 @@ async fn respond(
             envelope: options.envelope,
             compact: options.compact,
             state_offsets: node.config.http.state_offsets,
-            qualified: options.qualified,
         },
         inline_errors: options.inline_errors,
         has_ids,

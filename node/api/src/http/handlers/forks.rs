@@ -39,7 +39,7 @@ pub(super) async fn fork(
     let ForkCreation {
         mut request,
         sequence,
-        source_token,
+        source,
         needs_json,
     } = fork;
     let (expected, lifecycle) = (options.incarnation, options.lifecycle);
@@ -82,9 +82,9 @@ pub(super) async fn fork(
                 };
                 outcome.set_token(position.token);
                 // A source cannot be recreated while it has forks, so a live one is this fork's own.
-                if source_token.is_some()
+                if source.is_set()
                     && !matches!(outcome, Outcome::Refused(_))
-                    && let Err(error) = conditions::row(cx, &request.source, source_token).await
+                    && let Err(error) = conditions::look_up(cx, &request.source, source, false).await
                     && !matches!(error.code, "stream_gone" | "stream_not_found")
                 {
                     return Err(error);
@@ -99,7 +99,7 @@ pub(super) async fn fork(
         }
         let _reservation = reserve_fork(cx, quotas, &body).await?;
         let forks = &cx.node.forks;
-        let origin = forks.origin(&request, source_token, json::END, deadline).await;
+        let origin = forks.origin(&request, source, json::END, deadline).await;
         let origin = origin.map_err(no_origin)?;
         if needs_json && !origin.row.is_json() {
             return Err(ErrorCode::ContentTypeMismatch

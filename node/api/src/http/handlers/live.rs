@@ -85,11 +85,12 @@ async fn events(
         format: EventFormat {
             encoding: EventEncoding::of(&reading),
             form: read.form(&reading),
-            identity: cx.cursor_identity(stream, reading.token(), reading.has_history()),
+            identity: cx.cursor_identity(stream, reading.token()),
         },
         input_end,
         lease,
-        local: read.local.then(|| cx.node.leaders.clone()),
+        leaders: cx.node.leaders.clone(),
+        is_local: read.local,
     };
     let keep_alive = cx.node.reader.keep_alive(stream, reading.lifetime());
     Ok(sse::response(
@@ -113,7 +114,7 @@ async fn long_poll(
     let mut reading = Box::pin(read::begin(cx, stream, read, want_bytes)).await?;
     if !says_something(&reading) {
         take(&mut slot).await?;
-        until_something(cx, stream, &mut reading, input_end).await?;
+        until_something(cx, stream, read.local, &mut reading, input_end).await?;
         // The read waited at the tail, so it starts between two messages.
         if let Err(failure) = read::limited(&mut reading, want_bytes).await {
             // The newest row shows whether the data was trimmed or deleted meanwhile.
@@ -121,7 +122,7 @@ async fn long_poll(
             return Err(refusal::read_failed(cause.unwrap_or(failure.into())));
         }
     }
-    let identity = cx.cursor_identity(stream, reading.token(), reading.has_history());
+    let identity = cx.cursor_identity(stream, reading.token());
     let cursor = Cursor::new(cx.cursors.after(read.cursor), identity, reading.plan().end);
     let mut response = if reading.plan().is_empty() {
         let mut nothing = response::nothing_yet(&reading);
@@ -142,6 +143,7 @@ async fn long_poll(
 async fn until_something(
     cx: &Context,
     stream: &StreamName,
+    is_local: bool,
     reading: &mut Reading,
     input_end: Option<&InputEnd>,
 ) -> Result<(), ApiError> {
@@ -161,6 +163,9 @@ async fn until_something(
             .map_err(refusal::read_failed)?;
         if says_something(reading) {
             break;
+        }
+        if let Some(error) = cx.node.leaders.lost(stream).filter(|_| !is_local) {
+            return Err(refusal::read_failed(error));
         }
         let changed = rt::timeout_at(until, waiter.change());
         if !matches!(rt::race(changed, ended.as_mut()).await, Either::Left(Ok(_))) {

@@ -51,7 +51,6 @@ use node_model::stream::subscription::BATCH_MAX;
 
 pub(super) use buckets::or_no_bucket;
 pub(super) use context::{Context, Shared};
-pub(super) use read::wants_qualified;
 
 use super::{
     authorization::{Lease, RequestContext},

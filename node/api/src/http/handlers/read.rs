@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use net::rt;
-use node_dataplane::service::{Query, ReadError, ReadFailure, Window, log_format, read::Reading, reader::Framing};
+use node_dataplane::service::{Expected, Query, ReadError, ReadFailure, Window, read::Reading, reader::Framing};
 use node_model::stream::{
-    LOG_FORMAT_HISTORY, Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow,
+    Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow,
 };
 
 use super::context::Context;
@@ -15,27 +15,15 @@ use crate::http::{
     headers::{NO_STORE, STREAM_CURSOR, STREAM_OFFSET, value},
     json, lifetime,
     live::event,
-    query::{
-        self,
-        cursor::{CATCH_UP_INTERVAL, Cursor, StreamIdentity},
-    },
+    query::cursor::{CATCH_UP_INTERVAL, Cursor, StreamIdentity},
     refusal,
-    request::{ApiRequest, HeadRequest, ReadRequest},
+    request::{HeadRequest, ReadRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
 };
 
 /// Delays an empty response from a stale replica: without `Stream-Up-To-Date`, clients repeat the request at once.
 const STALE_PAUSE: Duration = Duration::from_millis(500);
-
-/// Whether a request about one stream has `offsets=qualified`. That fails during an upgrade, because older nodes reject such offsets.
-pub(in crate::http) async fn wants_qualified(cx: &Context, uri: &Uri, request: &ApiRequest) -> Result<bool, ApiError> {
-    if request.stream().is_none() || !query::is_qualified(uri)? {
-        return Ok(false);
-    }
-    let upgraded = Box::pin(log_format::wait_for(&cx.node.membership, LOG_FORMAT_HISTORY)).await;
-    upgraded.map(|()| true).map_err(|_| refusal::upgrade_unfinished())
-}
 
 /// A read that does not wait for new data.
 pub(super) async fn catch_up(cx: &Context, stream: &StreamName, read: &ReadRequest) -> HttpResult {
@@ -46,7 +34,7 @@ pub(super) async fn catch_up(cx: &Context, stream: &StreamName, read: &ReadReque
         rt::sleep(STALE_PAUSE).await;
         reading = Box::pin(begin(cx, stream, read, want_bytes(cx, read))).await?;
     }
-    let identity = cx.cursor_identity(stream, reading.token(), reading.has_history());
+    let identity = cx.cursor_identity(stream, reading.token());
     let next = reading.plan().end;
     let mut response = read_response(cx, stream, read, reading);
     put_cursor(response.headers_mut(), read.cursor, identity, next);
@@ -60,11 +48,9 @@ pub(super) fn put_cursor(
     identity: Option<StreamIdentity>,
     next: Offset,
 ) {
-    if identity.is_some() {
-        let interval = sent.map_or(CATCH_UP_INTERVAL, |cursor| cursor.interval);
-        let cursor = Cursor::new(interval.max(CATCH_UP_INTERVAL), identity, next);
-        headers.insert(STREAM_CURSOR, value(cursor));
-    }
+    let interval = sent.map_or(CATCH_UP_INTERVAL, |cursor| cursor.interval);
+    let cursor = Cursor::new(interval.max(CATCH_UP_INTERVAL), identity, next);
+    headers.insert(STREAM_CURSOR, value(cursor));
 }
 
 /// Whether this replica may lack committed data that the read asks for. It has all data up to a valid `before`.
@@ -121,34 +107,30 @@ pub(super) async fn begin(
     read: &ReadRequest,
     want_bytes: u64,
 ) -> Result<Reading, ApiError> {
-    // A token in the request takes precedence over that of the cursor, which the client cannot see.
-    let cursor_token = || match read.read_from {
-        ReadPosition::At(offset) => read.cursor?.token_for(stream, offset),
-        ReadPosition::Start | ReadPosition::Now => None,
-    };
     let query = Query {
         window: read.window,
-        incarnation: read.incarnation.token().or_else(cursor_token),
+        expected: read.expected,
         ..Query::new(stream.clone(), read.read_from, read.local, cx.deadline())
     };
     let framing = ResponseFraming { read, want_bytes };
     let begun = cx.node.reader.begin(&query, &framing).await;
-    if read.incarnation.is_contradictory
-        && let Some(current) = begun
-            .as_ref()
-            .map_or_else(ReadError::token, |reading| Some(reading.token()))
-    {
-        return Err(refusal::incarnation_mismatch(current));
-    }
     let reading = begun.map_err(refusal::read_failed)?;
     let error = if read.envelope && !reading.is_json() {
         ErrorCode::BadQuery.with_message("envelope requires a JSON stream")
+    } else if read.is_from_beginning() && lacks_beginning(cx, reading.row()).await? {
+        refusal::beginning_replaced(reading.row())
     } else if !read.allows(&reading) {
         refusal::refused(&Refusal::IfMatch { position: None })
     } else {
         return Ok(reading);
     };
     Err(error.with_token(Some(reading.token())))
+}
+
+/// See [`Reader::lacks_beginning`](node_dataplane::service::reader::Reader::lacks_beginning).
+pub(super) async fn lacks_beginning(cx: &Context, row: &StreamRow) -> Result<bool, ApiError> {
+    let lacks = Box::pin(cx.node.reader.lacks_beginning(row, cx.deadline())).await;
+    lacks.map_err(refusal::read_failed)
 }
 
 /// Refuses an offset inside a message of a JSON stream. An offset outside the stream is left to the state machine.
@@ -189,7 +171,7 @@ pub(super) async fn head(cx: &Context, stream: StreamName, request: HeadRequest)
             since_ms: request.since_ms,
             ..Window::default()
         },
-        incarnation: request.incarnation,
+        expected: Expected::of(request.incarnation),
         ..Query::new(stream, ReadPosition::Start, request.local, cx.deadline())
     };
     let head = cx.node.reader.head(&query).await;

@@ -60,14 +60,12 @@ pub(super) async fn subscription(
                 return Box::pin(positions::get(cx, head, id, after)).await;
             }
             let description = subscriptions.describe(id, after, cx.deadline()).await.map_err(failed)?;
-            return Ok(response::json(
-                StatusCode::OK,
-                &views::subscription(subscriptions, &description),
-            ));
+            let view = views::identified(subscriptions, &description).await;
+            return Ok(response::json(StatusCode::OK, &view));
         }
         SubscriptionRequest::Status { after } => {
             let status = subscriptions.status(id, after, cx.deadline()).await.map_err(failed)?;
-            return Ok(response::json(StatusCode::OK, &views::status(subscriptions, status)));
+            return Ok(response::json(StatusCode::OK, &views::status(subscriptions, status).await));
         }
         SubscriptionRequest::Link => {
             let (body, _held) = read_body(cx, head, body).await?;
@@ -97,6 +95,7 @@ async fn create(
         config,
         limits,
         triggers,
+        has_default_fork_start,
         starts_paused,
         streams,
         warning,
@@ -115,6 +114,7 @@ async fn create(
         config,
         limits,
         triggers,
+        has_default_fork_start,
         starts_paused,
         streams,
         base_url: base_url.unwrap_or_default(),
@@ -137,7 +137,7 @@ async fn create(
         ))
     })?;
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    let mut view = views::subscription(subscriptions, &description);
+    let mut view = views::identified(subscriptions, &description).await;
     if let Some(warning) = warning {
         view["warnings"] = json!([warning]);
     }

@@ -50,11 +50,14 @@ pub(super) async fn execute(
     cx: &Context,
     head: &Parts,
     quotas: &[Quota],
-    write: Box<Write>,
+    mut write: Box<Write>,
     body: Bytes,
     held: &mut Reservation,
 ) -> WriteResult {
     debug_assert!(write.require_valid().is_ok(), "the write has an invalid header");
+    if write.options.if_tail.is_some() {
+        Box::pin(conditions::resolve_offset(cx, &mut write)).await?;
+    }
     let Write {
         stream,
         action,

@@ -13,9 +13,9 @@ use std::{borrow::Cow, fmt, io::Write as _};
 
 use bytes::Bytes;
 use node_dataplane::service::{ReadFailure, read::Reading};
-use node_model::stream::Offset;
+use node_model::stream::{Offset, PrintedOffset};
 
-use crate::http::{json, offsets::PrintedOffset};
+use crate::http::json;
 
 /// The encoding of a stream's bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

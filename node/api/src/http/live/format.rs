@@ -1,10 +1,9 @@
 //! The options that determine the bytes of an event stream, and its control events.
 
-use node_model::stream::{CloseReason, Offset};
+use node_model::stream::{PrintedOffset, CloseReason, Offset};
 
 use super::event::{EventEncoding, end_event, put};
 use crate::http::{
-    offsets::PrintedOffset,
     query::cursor::{Cursor, StreamIdentity},
     rewrite::Form,
 };
@@ -35,29 +34,21 @@ impl Control {
 pub(in crate::http) struct EventFormat {
     pub(in crate::http) encoding: EventEncoding,
     pub(in crate::http) form: Form,
-    /// Set with `http.identity_in_cursors`.
+    /// Set with `http.offset_in_cursors`.
     pub(in crate::http) identity: Option<StreamIdentity>,
 }
 
 impl EventFormat {
-    /// The key of this format among the shared events of an incarnation. `http.state_offsets` is the same for all of them.
+    /// The key of this format among the shared events of an incarnation. The settings are the same for all of them.
     pub(super) fn key(&self) -> u8 {
-        let flags = [
-            self.form.envelope,
-            self.form.qualifier.is_some(),
-            self.identity.is_some(),
-        ];
-        let key = self.encoding as u8;
-        flags.into_iter().fold(key, |key, flag| key << 1 | u8::from(flag))
+        (self.encoding as u8) << 1 | u8::from(self.form.envelope)
     }
 
     pub(super) fn offset(&self, offset: Offset) -> PrintedOffset {
-        PrintedOffset(offset, self.form.qualifier)
+        PrintedOffset(offset, Some(self.form.token))
     }
 
     /// Writes a control event: the position of the reader. The end of a closed stream has no cursor, because nothing follows.
-    ///
-    /// The block after it has no data, so an event source dispatches no event, but returns its id in `Last-Event-ID`.
     pub(super) fn write_control(&self, out: &mut Vec<u8>, next: Offset, control: Control) {
         let id = self.offset(next);
         put(
@@ -81,31 +72,25 @@ impl EventFormat {
         }
         out.push(b'}');
         end_event(out, id);
-        if let Some(identity) = self.identity {
-            let id = PrintedOffset(next, Some(identity.token));
-            put(out, format_args!("id: {id}\n\n"));
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node_model::stream::StreamName;
 
-    const PLAIN: EventFormat = EventFormat {
-        encoding: EventEncoding::Json,
-        form: Form {
-            envelope: false,
-            state_offsets: false,
-            qualifier: None,
-        },
-        identity: None,
-    };
+    const NEXT: &str = "00000000000000000007~7310482659104417";
 
-    const NEXT: &str = "00000000000000000007";
-
-    fn control(format: EventFormat, interval: Option<u64>, up_to_date: bool) -> String {
+    fn control(interval: Option<u64>, up_to_date: bool) -> String {
+        let format = EventFormat {
+            encoding: EventEncoding::Json,
+            form: Form {
+                envelope: false,
+                state_offsets: false,
+                token: NEXT[21..].parse().expect("a token"),
+            },
+            identity: None,
+        };
         let mut out = Vec::new();
         let control = interval.map_or(Control::Closed(None), |interval| Control::Open { interval, up_to_date });
         format.write_control(&mut out, Offset(7), control);
@@ -118,31 +103,11 @@ mod tests {
 
     #[test]
     fn a_closed_stream_has_no_cursor() {
-        assert_eq!(control(PLAIN, None, true), event(NEXT, r#""streamClosed":true"#));
+        assert_eq!(control(None, true), event(NEXT, r#""streamClosed":true"#));
         assert_eq!(
-            control(PLAIN, Some(9), true),
+            control(Some(9), true),
             event(NEXT, r#""streamCursor":"9","upToDate":true"#)
         );
-        assert_eq!(control(PLAIN, Some(9), false), event(NEXT, r#""streamCursor":"9""#));
-    }
-
-    #[test]
-    fn the_token_is_in_the_cursor_in_an_extra_block_and_in_qualified_offsets() {
-        let token = "7310482659104417".parse().expect("a token");
-        let qualified = format!("{NEXT}~{token}");
-        let identity = Some(StreamIdentity::new(&StreamName::from_parts("chat", "a"), token));
-        let cursor = Cursor::new(9, identity, Offset(7));
-        assert_eq!(
-            control(EventFormat { identity, ..PLAIN }, Some(9), false),
-            event(NEXT, &format!(r#""streamCursor":"{cursor}""#)) + &format!("id: {qualified}\n\n")
-        );
-        let form = Form {
-            qualifier: Some(token),
-            ..PLAIN.form
-        };
-        assert_eq!(
-            control(EventFormat { form, ..PLAIN }, None, true),
-            event(&qualified, r#""streamClosed":true"#)
-        );
+        assert_eq!(control(Some(9), false), event(NEXT, r#""streamCursor":"9""#));
     }
 }

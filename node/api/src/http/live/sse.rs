@@ -4,8 +4,8 @@
 //! its own from bounded pieces of the stream, one event at a time, and only when the connection has taken the one before: a
 //! slow reader falls behind in the stream, not in memory. The connection cuts off one that takes nothing at all.
 //!
-//! The response ends when the stream is deleted, when the next bytes are trimmed or cannot be read, or when its authorization ends.
-//! Clients ignore an incomplete event at the end, and the next request returns the error.
+//! The response ends when the stream is deleted, when the next bytes are trimmed or cannot be read, when its authorization ends,
+//! or, unless it is local, when the node has lost its group. Clients ignore an incomplete event at the end, and the next request returns the error.
 
 use std::{
     pin::Pin,
@@ -61,8 +61,8 @@ pub(in crate::http) struct Subscriber {
     pub(in crate::http) format: EventFormat,
     pub(in crate::http) input_end: Option<InputEnd>,
     pub(in crate::http) lease: Option<Lease>,
-    /// Set for a local read.
-    pub(in crate::http) local: Option<Arc<Leaders>>,
+    pub(in crate::http) leaders: Arc<Leaders>,
+    pub(in crate::http) is_local: bool,
 }
 
 /// The events for one reader.
@@ -82,8 +82,8 @@ struct EventStream {
     event_bytes: u64,
     heartbeats: Heartbeats,
     lease: Option<Lease>,
-    /// For a local read: tells whether the replica is stale.
-    local: Option<Arc<Leaders>>,
+    leaders: Arc<Leaders>,
+    is_local: bool,
     /// The last control event reached the tail of a stale replica, and so had no `upToDate`.
     owes_up_to_date: bool,
 }
@@ -126,7 +126,8 @@ pub(in crate::http) fn response(
         format,
         input_end,
         lease,
-        local,
+        leaders,
+        is_local,
     } = subscriber;
     let next = reading.plan().start;
     let (now, lifetime) = (Instant::now(), cursors.jittered(config.http.sse_lifetime));
@@ -144,7 +145,8 @@ pub(in crate::http) fn response(
         event_bytes: config.cache.read_piece,
         heartbeats: Heartbeats::new(now, lifetime, config.http.sse_heartbeat, input_end),
         lease,
-        local,
+        leaders,
+        is_local,
         owes_up_to_date: false,
     };
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -285,14 +287,16 @@ impl EventStream {
             let at = reading.at();
             return self.send_position(reading, at, true, None);
         }
+        if !self.is_local && self.leaders.lost(self.waiter.stream()).is_some() {
+            return Next::Continue;
+        }
         let changed = self.waiter.poll_change(cx).is_ready();
         self.state = State::Between(reading);
         if changed { Next::Continue } else { Next::Wait }
     }
 
     fn is_stale(&self) -> bool {
-        let leaders = self.local.as_ref();
-        leaders.is_some_and(|leaders| leaders.is_stale(self.waiter.stream()))
+        self.is_local && self.leaders.is_stale(self.waiter.stream())
     }
 
     /// Sends the bytes after the reader's position.

@@ -35,8 +35,6 @@ const HEADERS_MAX: usize = 24;
 /// The query of the request.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::http) struct BatchOptions {
-    /// `offsets=qualified`
-    pub(in crate::http) qualified: bool,
     /// `wait_ms`
     pub(in crate::http) wait: Option<Duration>,
 }
@@ -49,7 +47,6 @@ impl BatchOptions {
             wait.ok_or_else(|| ErrorCode::BadQuery.with_message("wait_ms must be a positive integer"))
         });
         Ok(Self {
-            qualified: query::is_qualified(uri)?,
             wait: wait.transpose()?,
         })
     }

@@ -50,8 +50,6 @@ pub(in crate::http) struct FollowOptions {
     pub(in crate::http) compact: bool,
     /// `?errors=inline`
     pub(in crate::http) inline_errors: bool,
-    /// `?offsets=qualified`
-    pub(in crate::http) qualified: bool,
     pub(super) from_snapshot: bool,
     pub(in crate::http) mode: FollowMode,
 }
@@ -66,7 +64,7 @@ const HEADER_OVERHEAD: usize = 32;
 fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
     if head.headers.contains_key(STREAM_INCARNATION) {
         return Err(ErrorCode::BadHeader
-            .with_message("Stream-Incarnation does not apply to /v1/follow; use qualified offsets or an event id"));
+            .with_message("Stream-Incarnation does not apply to /v1/follow; its offsets and event ids name their incarnations"));
     }
     let [tail, since, envelope, compact, errors] =
         query::parameters(&head.uri, ["tail", "since", "envelope", "compact", "errors"])?;
@@ -91,7 +89,6 @@ fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
             Some("inline") => true,
             Some(_) => return Err(bad_query("errors must be inline, or be omitted")),
         },
-        qualified: query::is_qualified(&head.uri)?,
         from_snapshot: false,
         mode: FollowMode::Sse,
     })
@@ -255,7 +252,7 @@ fn offsets(list: &str, streams: usize) -> Result<Vec<StartOffset>, ApiError> {
     let offsets = offsets.collect::<Result<Vec<_>, _>>()?;
     if count != streams && offsets.iter().any(|(_, token)| token.is_some()) {
         return Err(ErrorCode::BadOffset
-            .with_message("a qualified offset belongs to one stream; give one offset per stream parameter"));
+            .with_message("this offset belongs to one stream; give one offset per stream parameter"));
     }
     Ok(offsets)
 }

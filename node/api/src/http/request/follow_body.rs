@@ -162,7 +162,6 @@ mod tests {
             envelope: false,
             compact: false,
             inline_errors: false,
-            qualified: false,
             from_snapshot: false,
             mode: FollowMode::Sse,
         };

@@ -1,13 +1,14 @@
 //! Parser of PUT with `Stream-Forked-From`.
 
 use http::{HeaderValue, Uri, header};
+use node_dataplane::service::Expected;
 use node_model::stream::{ForkRequest, IncarnationToken, Lifetime, Offset, ReadPosition, Retention, StreamName};
 use node_policy::config;
 
 use super::write_headers::closed;
 use crate::http::{
     errors::{ApiError, ErrorCode},
-    headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, Headers, condition, content_type, plain_integer, single},
+    headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, Headers, if_match, content_type, plain_integer, single},
     lifetime,
     routes::{Route, route_with_roots, stream_at, stream_in},
 };
@@ -30,7 +31,7 @@ pub(super) fn request(headers: &impl Headers, http: &config::Http) -> Result<Opt
     Ok(Some(ForkRequest {
         content_type: content_type(headers)?,
         closed: closed(headers)?,
-        if_match: condition(headers, &header::IF_MATCH)?,
+        if_match: if_match(headers)?,
         lifetime: Some(lifetime::lifetime(headers)?).filter(|lifetime| *lifetime != Lifetime::Forever),
         retention: lifetime::retention(headers)?,
         retention_default: Retention::default(),
@@ -60,10 +61,11 @@ fn source_name(value: &HeaderValue, http: &config::Http) -> Result<StreamName, A
     }
 }
 
-/// The token in a qualified `Stream-Fork-Offset`, which the source must have.
-pub(super) fn source_incarnation(headers: &impl Headers) -> Result<Option<IncarnationToken>, ApiError> {
+/// What `Stream-Fork-Offset` says about the incarnation of the source.
+pub(super) fn expected_source(headers: &impl Headers) -> Result<Expected, ApiError> {
     let offset = single(headers, &FORK_OFFSET)?.map(fork_offset).transpose()?;
-    Ok(offset.and_then(|(_, token)| token))
+    let expected = |(offset, token)| Expected::default().at(ReadPosition::At(offset), token);
+    Ok(offset.map(expected).unwrap_or_default())
 }
 
 fn fork_offset(value: &HeaderValue) -> Result<(Offset, Option<IncarnationToken>), ApiError> {

@@ -1,7 +1,7 @@
 //! Parser of GET and HEAD of a stream.
 
 use http::{HeaderMap, Uri, header};
-use node_dataplane::service::{Window, read::Reading};
+use node_dataplane::service::{Expected, Window, read::Reading};
 use node_model::stream::{Condition, ETag, IncarnationToken, Offset, ReadPosition, StreamName};
 
 use crate::http::{
@@ -28,30 +28,6 @@ pub(in crate::http) struct LiveOptions {
     pub(in crate::http) reconnects: bool,
 }
 
-/// The incarnation that a request requires, in `Stream-Incarnation` and in qualified offsets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::http) struct Expected {
-    token: Option<IncarnationToken>,
-    /// The request names different tokens, so it fails for every incarnation.
-    pub(in crate::http) is_contradictory: bool,
-}
-
-impl Expected {
-    pub(super) fn of(tokens: [Option<IncarnationToken>; 4]) -> Self {
-        let mut tokens = tokens.into_iter().flatten();
-        let token = tokens.next();
-        let is_contradictory = tokens.any(|other| Some(other) != token);
-        Self {
-            token,
-            is_contradictory,
-        }
-    }
-
-    pub(in crate::http) fn token(self) -> Option<IncarnationToken> {
-        self.token
-    }
-}
-
 /// GET.
 #[derive(Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent query parameters")]
@@ -61,15 +37,13 @@ pub(in crate::http) struct ReadRequest {
     pub(in crate::http) from_snapshot: bool,
     /// `before`, and `tail` and `since` if they apply.
     pub(in crate::http) window: Window,
-    pub(in crate::http) incarnation: Expected,
+    pub(in crate::http) expected: Expected,
     /// The cursor of the previous response.
     pub(in crate::http) cursor: Option<Cursor>,
     /// `?envelope=true`
     pub(in crate::http) envelope: bool,
     /// `http.state_offsets`, unless the query has `state_offsets=false`.
     pub(in crate::http) state_offsets: bool,
-    /// `?offsets=qualified`
-    pub(in crate::http) qualified: bool,
     /// `?consistency=local`: this node answers from its own state.
     pub(in crate::http) local: bool,
     /// `?max_bytes=N`: about how many bytes the response may have.
@@ -86,8 +60,13 @@ impl ReadRequest {
         Form {
             envelope: self.envelope,
             state_offsets: self.state_offsets && reading.is_json(),
-            qualifier: self.qualified.then_some(reading.token()),
+            token: reading.token(),
         }
+    }
+
+    /// Whether it asks for the whole stream.
+    pub(in crate::http) fn is_from_beginning(&self) -> bool {
+        self.read_from == ReadPosition::Start && self.window.tail.is_none() && self.window.since_ms.is_none()
     }
 
     pub(in crate::http) fn is_sse(&self) -> bool {
@@ -153,7 +132,7 @@ pub(super) fn read(
     let has_other_start = last_event.is_some() || tail.is_some() || since.is_some();
     let (offset, offset_token) = match query.offset.as_deref() {
         None => match cursor.and_then(|cursor| cursor.offset_in(stream)) {
-            Some(offset) => (ReadPosition::At(offset), None),
+            Some((offset, token)) => (ReadPosition::At(offset), Some(token)),
             None if has_other_start => (ReadPosition::Start, None),
             // The client means to resume, and would take the whole stream for new data.
             None if cursor_text.is_some() => return Err(cursor_without_offset()),
@@ -163,7 +142,7 @@ pub(super) fn read(
         Some("snapshot") => (ReadPosition::Start, None),
         Some(offset) => query::offset("offset", offset)?,
     };
-    let read_from = last_event.map_or(offset, |(offset, _)| ReadPosition::At(offset));
+    let (read_from, token) = last_event.map_or((offset, offset_token), |(offset, token)| (ReadPosition::At(offset), token));
     let mode = match query.live.as_deref() {
         None => None,
         Some(_) if from_snapshot => {
@@ -187,7 +166,7 @@ pub(super) fn read(
     let selects_start = read_from == ReadPosition::Start && !from_snapshot;
     let tail = tail.as_deref().map(query::tail).transpose()?;
     let since_ms = since.as_deref().map(query::since).transpose()?;
-    let event_token = last_event.and_then(|(_, token)| token);
+    let end = before.map_or(ReadPosition::Now, ReadPosition::At);
     let reconnects = last_event.is_some();
     Ok(ReadRequest {
         read_from,
@@ -198,7 +177,7 @@ pub(super) fn read(
             since_ms: since_ms.filter(|_| selects_start),
             max_bytes: max_bytes.filter(|_| mode != Some(Mode::Sse)),
         },
-        incarnation: Expected::of([incarnation(headers)?, event_token, offset_token, before_token]),
+        expected: Expected::of(incarnation(headers)?).at(read_from, token).at(end, before_token),
         cursor,
         envelope: query::envelope(envelope.as_deref())?,
         state_offsets: match rewrite.as_deref() {
@@ -206,7 +185,6 @@ pub(super) fn read(
             Some("false") => false,
             Some(_) => return Err(ErrorCode::BadQuery.with_message("state_offsets must be false, or omitted")),
         },
-        qualified: query::is_qualified(uri)?,
         local: query.local,
         max_bytes,
         if_match: condition(headers, &header::IF_MATCH)?,

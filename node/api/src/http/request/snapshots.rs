@@ -2,12 +2,12 @@
 //! their aliases `/v1/{snapshot,retention,bootstrap}/{path}[?offset=…]`.
 
 use http::{Method, header::IF_MATCH, request::Parts};
+use node_dataplane::service::Expected;
 use node_model::stream::{Condition, IncarnationToken, Offset, ReadPosition};
 
-use super::read::Expected;
 use crate::http::{
     errors::{ApiError, ErrorCode, not_allowed},
-    headers::{DEFAULT_CONTENT_TYPE, condition, content_type, incarnation},
+    headers::{DEFAULT_CONTENT_TYPE, if_match, content_type, incarnation},
     query::Query,
     routes::{Resource, SubResource},
 };
@@ -57,10 +57,10 @@ pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<(Snapsh
     let query = Query::parse(uri)?;
     let local = query.local;
     let gets = method == Method::GET || method == Method::HEAD;
-    let mut qualifier = None;
+    let mut expected = Expected::of(incarnation(headers)?);
     let mut parse_offset = |text| {
         let (offset, token) = exact_offset(text)?;
-        qualifier = token;
+        expected = expected.at(ReadPosition::At(offset), token);
         Ok::<_, ApiError>(offset)
     };
     let request = match resource {
@@ -73,7 +73,7 @@ pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<(Snapsh
         SubResource::At(offset) if method == Method::PUT => SnapshotRequest::Publish {
             offset: parse_offset(offset)?,
             content_type: content_type(headers)?.unwrap_or_else(|| DEFAULT_CONTENT_TYPE.to_owned()),
-            if_match: condition(headers, &IF_MATCH)?,
+            if_match: if_match(headers)?,
         },
         SubResource::At(offset) if method == Method::DELETE => SnapshotRequest::Remove {
             offset: parse_offset(offset)?,
@@ -91,7 +91,7 @@ pub(super) fn request(head: &Parts, resource: SubResource<'_>) -> Result<(Snapsh
         SubResource::Bootstrap if gets => SnapshotRequest::Bootstrap { local },
         SubResource::Bootstrap => return Err(not_allowed("GET, HEAD, OPTIONS")),
     };
-    Ok((request, Expected::of([incarnation(headers)?, qualifier, None, None])))
+    Ok((request, expected))
 }
 
 /// A plain or qualified offset, not `-1` or `now`.

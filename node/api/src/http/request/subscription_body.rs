@@ -7,7 +7,7 @@ use node_model::stream::{
     IncarnationToken, Offset, ReadPosition, StreamName,
     subscription::{
         BATCH_MAX, BadRequest, Changes, Config, Confirmation, Delivery, LEASE_TTL_MS_DEFAULT, Pattern, PoolLimits,
-        StreamFailure, Triggers, pattern_warning,
+        StreamFailure, Triggers, check_spelling,
     },
 };
 use node_subscriptions::FailedStream;
@@ -52,6 +52,7 @@ pub(in crate::http) struct Creation {
     pub(in crate::http) config: Config,
     pub(in crate::http) limits: PoolLimits,
     pub(in crate::http) triggers: Triggers,
+    pub(in crate::http) has_default_fork_start: bool,
     pub(in crate::http) starts_paused: bool,
     pub(in crate::http) streams: Vec<StreamName>,
     /// Why the pattern is probably a mistake.
@@ -97,7 +98,7 @@ struct RetryBody {
 pub(in crate::http) struct Cursor {
     pub(in crate::http) stream: StreamName,
     pub(in crate::http) position: ReadPosition,
-    /// That of a qualified offset.
+    /// The token in the offset.
     pub(in crate::http) incarnation: Option<IncarnationToken>,
 }
 
@@ -193,15 +194,13 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
         }
     };
     let text = present(body.pattern);
-    let warning = text.as_deref().and_then(pattern_warning);
-    let pattern = text
-        .as_deref()
-        .map(Pattern::parse)
-        .transpose()
-        .map_err(|bad| match &warning {
-            Some(warning) if warning.len() < 2 * ERROR_CHARS_MAX => invalid(format!("{bad}; {warning}")),
-            _ => invalid(bad),
-        })?;
+    let spelling = text.as_deref().map_or(Ok(None), check_spelling);
+    let pattern = text.as_deref().map(Pattern::parse).transpose();
+    let pattern = pattern.map_err(|bad| match &spelling {
+        Err(advice) if advice.len() < 2 * ERROR_CHARS_MAX => invalid(format!("{bad}; {advice}")),
+        _ => invalid(bad),
+    })?;
+    let warning = spelling.map_err(invalid)?;
     let config = Config {
         delivery,
         pattern,
@@ -231,6 +230,7 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
         config,
         limits,
         triggers,
+        has_default_fork_start: body.fork_start.is_none(),
         starts_paused: body.start_paused == Some(true),
         streams,
         warning,

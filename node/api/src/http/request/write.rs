@@ -4,6 +4,7 @@
 //! differently.
 
 use http::{HeaderMap, Method, header};
+use node_dataplane::service::Expected;
 use node_model::stream::{
     Append, Condition, Create, Delete, ForkRequest, IncarnationToken, LifecycleOptions, Offset, SequenceHeaders,
     StreamName,
@@ -16,7 +17,7 @@ use super::{
 };
 use crate::http::{
     errors::ApiError,
-    headers::{Headers, STREAM_IDLE_TIMEOUT, condition, incarnation},
+    headers::{Headers, STREAM_IDLE_TIMEOUT, condition, if_match, if_match_offset, incarnation},
 };
 
 /// A write, without its body.
@@ -51,6 +52,8 @@ pub(in crate::http) struct SharedOptions {
     /// `Stream-Incarnation`
     pub(in crate::http) incarnation: Option<IncarnationToken>,
     pub(in crate::http) if_none_match: Option<Condition>,
+    /// The offset in `If-Match`, at which the stream must end.
+    pub(in crate::http) if_tail: Option<(Offset, Option<IncarnationToken>)>,
     pub(in crate::http) lifecycle: LifecycleOptions,
 }
 
@@ -90,8 +93,7 @@ pub(in crate::http) struct Creation {
 pub(in crate::http) struct ForkCreation {
     pub(in crate::http) request: ForkRequest,
     pub(in crate::http) sequence: SequenceHeaders,
-    /// The token that the source must have.
-    pub(in crate::http) source_token: Option<IncarnationToken>,
+    pub(in crate::http) source: Expected,
     /// `Stream-Mode: json`
     pub(in crate::http) needs_json: bool,
 }
@@ -109,6 +111,7 @@ impl Write {
     ) -> Result<Box<Self>, ApiError> {
         let mut options = SharedOptions {
             if_none_match: condition(headers, &header::IF_NONE_MATCH)?,
+            if_tail: if_match_offset(headers),
             ..SharedOptions::default()
         };
         let start = write_headers::start_offset(method, headers)?;
@@ -174,6 +177,18 @@ impl Write {
         }
     }
 
+    /// The condition of its action, if that can have one.
+    pub(in crate::http) fn if_match(&mut self) -> Option<&mut Option<Condition>> {
+        match &mut self.action {
+            WriteAction::Create(creation) => Some(&mut creation.create.if_match),
+            WriteAction::Fork(fork) => Some(&mut fork.request.if_match),
+            WriteAction::Append(untyped) => Some(&mut untyped.append.if_match),
+            WriteAction::Claim(append) => Some(&mut append.if_match),
+            WriteAction::Delete(delete) => Some(&mut delete.if_match),
+            WriteAction::AppendOrCreate(..) | WriteAction::KeepAlive | WriteAction::Discard => None,
+        }
+    }
+
     /// Whether it is a DELETE, whose body is ignored.
     pub(in crate::http) fn is_deletion(&self) -> bool {
         matches!(self.action, WriteAction::Delete(_) | WriteAction::Discard)
@@ -190,7 +205,7 @@ fn put(
         return Ok(WriteAction::Fork(Box::new(ForkCreation {
             request,
             sequence: deferred.or_default(write_headers::sequence(headers)),
-            source_token: deferred.or_default(forks::source_incarnation(headers)),
+            source: deferred.or_default(forks::expected_source(headers)),
             needs_json: deferred.or_default(write_headers::asks_for_json(headers)),
         })));
     }
@@ -232,7 +247,7 @@ fn implied_creation(headers: &impl Headers) -> Result<Box<Creation>, ApiError> {
 }
 
 fn delete(headers: &impl Headers, deferred: &mut DeferredError) -> Result<WriteAction, ApiError> {
-    let if_match = condition(headers, &header::IF_MATCH)?;
+    let if_match = if_match(headers)?;
     Ok(match deferred.or_default(lifecycle::is_discard(headers)) {
         true => WriteAction::Discard,
         false => WriteAction::Delete(Delete { if_match }),

@@ -10,7 +10,7 @@ use crate::http::{
     errors::{ApiError, ErrorCode},
     headers::{
         DEFAULT_CONTENT_TYPE, FORKED_FROM, Headers, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ,
-        STREAM_CLOSED, STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition,
+        STREAM_CLOSED, STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition, if_match,
         content_type, flag, integer, single, text,
     },
     lifetime,
@@ -40,7 +40,7 @@ pub(super) fn create(headers: &impl Headers) -> Result<Create, ApiError> {
     Ok(Create {
         content_type: content_type(headers)?.unwrap_or_else(|| DEFAULT_CONTENT_TYPE.to_owned()),
         closed: closed(headers)?,
-        if_match: condition(headers, &header::IF_MATCH)?,
+        if_match: if_match(headers)?,
         lifetime: lifetime::lifetime(headers)?,
         retention: lifetime::retention(headers)?,
         retention_default: Retention::default(),
@@ -88,7 +88,7 @@ pub(super) fn retention(headers: &impl Headers) -> Result<RetentionRequest, ApiE
     start_offset(&Method::PATCH, headers)?;
     Ok(RetentionRequest {
         change: lifetime::retention_change(headers)?,
-        if_match: condition(headers, &header::IF_MATCH)?,
+        if_match: if_match(headers)?,
     })
 }
 
@@ -103,7 +103,7 @@ pub(super) fn sequence(headers: &impl Headers) -> Result<SequenceHeaders, ApiErr
 /// A POST whose body is still to come. Its content type matters only if there is one.
 #[derive(Debug)]
 pub(in crate::http) struct UntypedAppend {
-    append: Append,
+    pub(super) append: Append,
     invalid_type: Option<Box<ApiError>>,
 }
 
@@ -119,7 +119,7 @@ pub(super) fn append(headers: &impl Headers) -> Result<UntypedAppend, ApiError> 
         close: closed(headers)?,
         producer,
         seq,
-        if_match: condition(headers, &header::IF_MATCH)?,
+        if_match: if_match(headers)?,
     };
     Ok(UntypedAppend { append, invalid_type })
 }

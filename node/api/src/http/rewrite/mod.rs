@@ -28,18 +28,17 @@ use super::json;
 /// The output of one step; the last message may exceed it by its overhead, and by `headers` that were held back.
 const STEP_BYTES: Quantum = Quantum::new(16..=64 * 1024);
 
-/// The most that an envelope adds to its message: with qualified offsets and a time.
+/// The most that an envelope adds to its message.
 const OVERHEAD_MAX: usize = 150;
 
 /// How the messages of a JSON stream are sent.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Form {
     /// `envelope=true`
     pub(super) envelope: bool,
     /// `http.state_offsets`
     pub(super) state_offsets: bool,
-    /// Set with `offsets=qualified`.
-    pub(super) qualifier: Option<IncarnationToken>,
+    pub(super) token: IncarnationToken,
 }
 
 impl Form {
@@ -107,8 +106,8 @@ impl Encoder {
     pub(super) fn new(form: Form) -> Self {
         Self {
             form,
-            state_offsets: form.state_offsets.then(|| Box::new(StateOffsets::new(form.qualifier))),
-            quoted: QuotedOffsets::new(form.qualifier),
+            state_offsets: form.state_offsets.then(|| Box::new(StateOffsets::new(form.token))),
+            quoted: QuotedOffsets::new(form.token),
             piece: Bytes::new(),
             at: Offset(0),
             state: State::Start,

@@ -5,10 +5,9 @@
 
 use std::{io::Write as _, ops::Range};
 
-use node_model::stream::{IncarnationToken, Offset};
+use node_model::stream::{PrintedOffset, IncarnationToken, Offset};
 use node_model::timestamp;
 
-use crate::http::offsets::PrintedOffset;
 
 /// Offsets with the same quotient by this differ only in [`OFFSET_LOW_DIGITS`].
 const OFFSET_BLOCK: u64 = 10_000;
@@ -20,15 +19,15 @@ const MINUTE_MS: u64 = 60_000;
 
 /// Formats offsets as JSON strings.
 pub(super) struct QuotedOffsets {
-    qualifier: Option<IncarnationToken>,
+    token: IncarnationToken,
     last: Offset,
     text: Vec<u8>,
 }
 
 impl QuotedOffsets {
-    pub(super) fn new(qualifier: Option<IncarnationToken>) -> Self {
+    pub(super) fn new(token: IncarnationToken) -> Self {
         Self {
-            qualifier,
+            token,
             last: Offset(0),
             text: Vec::new(),
         }
@@ -37,7 +36,7 @@ impl QuotedOffsets {
     pub(super) fn of(&mut self, offset: Offset) -> &[u8] {
         if self.text.is_empty() || self.last.0 / OFFSET_BLOCK != offset.0 / OFFSET_BLOCK {
             self.text.clear();
-            let written = write!(self.text, "\"{}\"", PrintedOffset(offset, self.qualifier));
+            let written = write!(self.text, "\"{}\"", PrintedOffset(offset, Some(self.token)));
             debug_assert!(written.is_ok(), "a write to memory failed");
         } else if self.last != offset {
             set_digits(&mut self.text[OFFSET_LOW_DIGITS], offset.0);

@@ -24,7 +24,7 @@ const HEADERS_START: &[u8] = br#""headers":{"#;
 /// No event becomes more than this many times as long.
 pub(super) const GROWTH_MAX: usize = 3;
 
-/// The most that an event grows by: with a qualified offset.
+/// The most that an event grows by.
 pub(super) const OVERHEAD_MAX: usize = 49;
 
 /// Rewrites stored messages, which are compact JSON, in pieces of any length.
@@ -65,10 +65,10 @@ impl Lexer {
 }
 
 impl StateOffsets {
-    /// A rewriter whose offsets have the `qualifier`.
-    pub(in crate::http) fn new(qualifier: Option<IncarnationToken>) -> Self {
+    /// A rewriter whose offsets have this token.
+    pub(in crate::http) fn new(token: IncarnationToken) -> Self {
         Self {
-            quoted: QuotedOffsets::new(qualifier),
+            quoted: QuotedOffsets::new(token),
             finder: Box::new(memmem::Finder::new(HEADERS_START)),
             lexer: Lexer::default(),
             key: Vec::new(),
@@ -349,10 +349,10 @@ mod tests {
 
     use super::*;
 
-    const OFFSET: &str = "00000000000009999999";
+    const OFFSET: &str = "00000000000009999999~7310482659104417";
 
     fn rewritten(stored: &str, piece_bytes: usize) -> String {
-        let (mut rewriter, mut out) = (StateOffsets::new(None), Vec::new());
+        let (mut rewriter, mut out) = (StateOffsets::new(OFFSET[21..].parse().unwrap()), Vec::new());
         for (number, piece) in stored.as_bytes().chunks(piece_bytes).enumerate() {
             let at = Offset((number * piece_bytes) as u64);
             let stopped = rewriter.write(at, piece, &|_| Vec::new(), &mut out);

@@ -1,5 +1,6 @@
 //! The encoder against naive models.
 
+use node_model::stream::PrintedOffset;
 use std::cell::Cell;
 
 use node_model::timestamp;
@@ -7,18 +8,16 @@ use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::http::offsets::PrintedOffset;
 
 /// Encodes stored bytes that begin at `from`, fetched in pieces of `piece_bytes`, in steps of `step_bytes`. Returns the steps.
 fn steps(
     stored: &[u8],
     from: u64,
     runs: &[TimedRun],
-    qualifier: Option<IncarnationToken>,
     (piece_bytes, step_bytes): (usize, usize),
 ) -> Vec<Vec<u8>> {
     let times = |at: Offset| runs.iter().copied().filter(|run| run.end > at).take(2).collect();
-    let (mut encoder, mut steps) = (Encoder::new(envelopes(qualifier)), Vec::new());
+    let (mut encoder, mut steps) = (Encoder::new(envelopes()), Vec::new());
     encoder.at = Offset(from);
     for piece in stored.chunks(piece_bytes) {
         encoder.piece = Bytes::copy_from_slice(piece);
@@ -34,11 +33,11 @@ fn steps(
     steps
 }
 
-fn envelopes(qualifier: Option<IncarnationToken>) -> Form {
+fn envelopes() -> Form {
     Form {
         envelope: true,
         state_offsets: false,
-        qualifier,
+        token: token(),
     }
 }
 
@@ -53,14 +52,14 @@ fn an_envelope_has_offsets_and_time_around_the_stored_text() {
         time_ms,
     };
     let runs = [run(15, None), run(27, Some(1_782_864_000_114))];
-    let encoded = steps(b"1.50\n{\"a\":\"b\\n\"}\n", 10, &runs, None, (100, 1000)).concat();
+    let encoded = steps(b"1.50\n{\"a\":\"b\\n\"}\n", 10, &runs, (100, 1000)).concat();
     let expected = concat!(
-        r#"[{"offset":"00000000000000000010","time":null,"value":1.50,"next":"00000000000000000015"},"#,
-        r#"{"offset":"00000000000000000015","time":"2026-07-01T00:00:00.114Z","value":{"a":"b\n"},"#,
-        r#""next":"00000000000000000027"}]"#,
+        r#"[{"offset":"00000000000000000010~7310482659104417","time":null,"value":1.50,"next":"00000000000000000015~7310482659104417"},"#,
+        r#"{"offset":"00000000000000000015~7310482659104417","time":"2026-07-01T00:00:00.114Z","value":{"a":"b\n"},"#,
+        r#""next":"00000000000000000027~7310482659104417"}]"#,
     );
     assert_eq!(String::from_utf8_lossy(&encoded), expected);
-    assert_eq!(steps(b"", 10, &[], None, (1, 1)).concat(), b"[]");
+    assert_eq!(steps(b"", 10, &[], (1, 1)).concat(), b"[]");
 }
 
 #[test]
@@ -74,7 +73,7 @@ fn encoding_stops_before_a_message_whose_time_is_missing() {
     let mut out = Vec::new();
     encoder.write(&|_| Vec::new(), &|_| Vec::new(), &mut out, STEP_BYTES.get());
     assert_eq!(encoder.piece, "2\n");
-    assert!(out.ends_with(br#""value":1,"next":"00000000000000000002"}"#));
+    assert!(out.ends_with(br#""value":1,"next":"00000000000000000002~7310482659104417"}"#));
 }
 
 #[test]
@@ -173,14 +172,13 @@ impl Tree {
 proptest! {
     #[test]
     fn a_patched_offset_or_time_equals_a_formatted_one(
-        (mut number, is_qualified) in (0..1_u64 << 49, any::<bool>()),
+        mut number in 0..1_u64 << 49,
         steps in vec(prop_oneof![-2..3_i64, -5_000..20_000_i64], 1..40),
     ) {
-        let qualifier = is_qualified.then(token);
-        let (mut offsets, mut times) = (QuotedOffsets::new(qualifier), QuotedTimes::default());
+        let (mut offsets, mut times) = (QuotedOffsets::new(token()), QuotedTimes::default());
         for step in steps {
             number = number.saturating_add_signed(step);
-            let offset = format!("\"{}\"", PrintedOffset(Offset(number), qualifier));
+            let offset = format!("\"{}\"", PrintedOffset(Offset(number), Some(token())));
             prop_assert_eq!(offsets.of(Offset(number)), offset.as_bytes());
             let time = format!("\"{}\"", timestamp::format(number));
             prop_assert_eq!(times.of(number), time.as_bytes());
@@ -190,11 +188,10 @@ proptest! {
     #[test]
     fn state_offsets_change_exactly_the_bytes_that_the_model_does(
         appends in vec(vec(Tree::any(), 1..6), 0..10),
-        (envelope, is_qualified) in any::<(bool, bool)>(),
+        envelope in any::<bool>(),
         (piece_bytes, step_bytes) in (1..1500_usize, 1..3000_usize),
     ) {
-        let qualifier = is_qualified.then(token);
-        let quoted = |at: usize| format!("\"{}\"", PrintedOffset(Offset(at as u64), qualifier));
+        let quoted = |at: usize| format!("\"{}\"", PrintedOffset(Offset(at as u64), Some(token())));
         let (mut stored, mut ends, mut expected) = (String::new(), Vec::new(), Vec::new());
         for messages in appends {
             let end = stored.len() + messages.iter().map(|message| message.text().len() + 1).sum::<usize>();
@@ -216,7 +213,7 @@ proptest! {
             Vec::from_iter(end.filter(|_| is_known.replace(!is_known.get())))
         };
         let times = |_| vec![TimedRun { end: Offset(u64::MAX), time_ms: None }];
-        let (mut encoder, mut out) = (Encoder::new(Form { envelope, state_offsets: true, qualifier }), Vec::new());
+        let (mut encoder, mut out) = (Encoder::new(Form { envelope, state_offsets: true, token: token() }), Vec::new());
         for piece in stored.as_bytes().chunks(piece_bytes) {
             encoder.piece = Bytes::copy_from_slice(piece);
             while !encoder.piece.is_empty() {
@@ -231,27 +228,26 @@ proptest! {
     #[test]
     fn any_pieces_and_steps_give_the_same_array_within_the_bounds(
         appends in vec((vec(message(), 1..4), proptest::option::of(0..3_u64)), 0..12),
-        (from, is_qualified, sizes) in (0..u64::MAX / 2, any::<bool>(), (1..300_usize, 1..300_usize)),
+        (from, sizes) in (0..u64::MAX / 2, (1..300_usize, 1..300_usize)),
     ) {
-        let qualifier = is_qualified.then(token);
         let (mut stored, mut runs, mut expected) = (Vec::new(), Vec::new(), Vec::new());
         let end = |stored: &[u8]| Offset(from + stored.len() as u64);
         for (messages, time_ms) in appends {
             for value in messages {
-                let offset = PrintedOffset(end(&stored), qualifier).to_string();
+                let offset = PrintedOffset(end(&stored), Some(token())).to_string();
                 stored.extend(format!("{value}\n").bytes());
-                let next = PrintedOffset(end(&stored), qualifier).to_string();
+                let next = PrintedOffset(end(&stored), Some(token())).to_string();
                 let time = time_ms.map(timestamp::format);
                 expected.push(json!({ "offset": offset, "next": next, "time": time, "value": value }));
             }
             runs.push(TimedRun { end: end(&stored), time_ms });
         }
 
-        let steps = steps(&stored, from, &runs, qualifier, sizes);
+        let steps = steps(&stored, from, &runs, sizes);
         prop_assert!(steps.iter().all(|step| (1..=sizes.1 + OVERHEAD_MAX).contains(&step.len())));
         let encoded = steps.concat();
         prop_assert!(!encoded.contains(&b'\n'));
-        prop_assert!(encoded.len() <= envelopes(qualifier).max_len(&[stored.into()]));
+        prop_assert!(encoded.len() <= envelopes().max_len(&[stored.into()]));
         prop_assert_eq!(serde_json::from_slice::<Vec<Value>>(&encoded).expect("JSON"), expected);
     }
 }

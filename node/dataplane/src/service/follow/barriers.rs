@@ -32,6 +32,18 @@ impl Follower {
         }
     }
 
+    /// Whether this node has lost a group that the follower had reached. Another node may have its data, so the response must end.
+    pub fn has_lost_a_group(&self) -> bool {
+        let leaders = &self.reader.leaders;
+        if self.local || leaders.outages.is_empty() {
+            return false;
+        }
+        let is_deferred = |group| self.deferred.values().any(|it| self.group(&it.stream) == group);
+        let was_reached = |group| !self.unconfirmed.contains_key(&group) && !is_deferred(group);
+        let mut groups = self.groups().into_iter();
+        groups.any(|group| leaders.is_out_of_reach(group) && was_reached(group))
+    }
+
     /// Waits until this node can serve the required groups.
     pub(super) async fn barriers(
         &self,

@@ -12,7 +12,8 @@
 //! | `ready` | the queue of streams that have changed |
 //!
 //! An idle stream costs a [`Watch`], its row and a position. A change enqueues its stream, and only queued streams are looked up. No data is
-//! buffered: a slow follower falls behind in its streams. As for any live read, only the start needs a majority.
+//! buffered: a slow follower falls behind in its streams. As for any live read, only the start needs a majority,
+//! and the response ends when a group that it has reached goes out of reach.
 
 mod background;
 mod barriers;
@@ -49,7 +50,6 @@ pub use ready::Key;
 use super::{
     error::ReadError,
     mirror::{Known, Mirrors, Watch},
-    read::Identity,
     reader::Reader,
     renewals::KeepAlive,
 };
@@ -165,7 +165,7 @@ struct Followed {
 /// The position in one incarnation.
 struct Position {
     incarnation: u64,
-    identity: Identity,
+    token: IncarnationToken,
     next: Offset,
     /// What the last item reported. `None` before the first: the incarnation is not in the checkpoint yet.
     reported: Option<Progress>,
@@ -226,13 +226,6 @@ impl Follower {
         position.is_some_and(|position| position.is_known)
     }
 
-    /// The offset of the snapshot, if the next item starts at the beginning of a trimmed stream, and so omits its data.
-    pub fn omitted_snapshot(&self, key: Key) -> Option<Offset> {
-        let stream = self.streams.get(&key)?;
-        let (position, snapshot) = (stream.position.as_ref()?, stream.row.as_ref()?.snapshot.as_ref()?);
-        (position.is_at_beginning && position.next > Offset(0)).then_some(snapshot.offset)
-    }
-
     /// Whether the node is shutting down. [`Follower::poll_ready`] wakes its task then.
     pub fn is_shutting_down(&self) -> bool {
         self.mirrors.waiters.is_over()
@@ -289,7 +282,7 @@ impl Follower {
     pub fn checkpoint(&self) -> String {
         let positions = self.streams.values().filter_map(|stream| {
             let position = stream.position.as_ref()?;
-            Some((position.identity.token, position.next, position.reported?))
+            Some((position.token, position.next, position.reported?))
         });
         checkpoint::encode(positions)
     }
@@ -315,7 +308,7 @@ impl Follower {
         if let Some(gone) = gone.filter(|gone| gone.is_known) {
             // The successor, if any, is reported in a later round.
             self.ready.push(key);
-            return Ok(Some(Update::Deleted(gone.identity.token)));
+            return Ok(Some(Update::Deleted(gone.token)));
         }
         let Presence::Present(row) = presence else {
             if let (Presence::Absent, Some(discovery)) = (presence, &mut self.discovery) {
@@ -331,18 +324,20 @@ impl Follower {
                 self.reader.renew_later(name);
             }
             let keep_alive = renews.then(|| self.reader.keep_alive(name, row.lifetime)).flatten();
-            let start = if self.from_snapshot { Offset(0) } else { row.earliest };
+            // Only what retention has deleted is skipped without an item. The source of a fork may have a snapshot.
+            let needs_beginning = self.from_snapshot || row.uses_snapshots() || row.base.is_some();
+            let start = if needs_beginning { Offset(0) } else { row.earliest };
             Position {
                 is_at_beginning: true,
-                ..Position::new(&row, Identity::of(&view, name, &row), start, keep_alive)
+                ..Position::new(&row, view.token(name, &row), start, keep_alive)
             }
         });
-        let (identity, from) = (position.identity, position.next);
+        let (token, from) = (position.token, position.next);
         debug_assert!(from <= row.tail, "a follower stands at {from:?}, beyond the tail");
         let snapshot = row.snapshot.as_ref().map(|snapshot| snapshot.offset);
         let start = snapshot.filter(|_| self.from_snapshot);
         if from < row.earliest || position.is_at_beginning && start.is_some() {
-            let (token, to) = (identity.token, start.unwrap_or(row.earliest));
+            let (token, to) = (token, start.unwrap_or(row.earliest));
             position.report(to, Progress::Behind);
             self.ready.push(key);
             let gap = Gap {
@@ -358,7 +353,7 @@ impl Follower {
             view,
             fork: row.base.is_some().then(|| name.clone()),
             row,
-            identity,
+            token,
             from,
         })))
     }
@@ -471,10 +466,10 @@ impl Follower {
 }
 
 impl Position {
-    fn new(row: &StreamRow, identity: Identity, next: Offset, keep_alive: Option<Arc<KeepAlive>>) -> Self {
+    fn new(row: &StreamRow, token: IncarnationToken, next: Offset, keep_alive: Option<Arc<KeepAlive>>) -> Self {
         Self {
             incarnation: row.incarnation,
-            identity,
+            token,
             next,
             reported: None,
             is_known: false,

@@ -8,7 +8,7 @@ use node_model::stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamR
 use crate::service::{
     error::ReadError,
     fork_chain::ForkChain,
-    read::{Identity, Reading},
+    read::Reading,
     reader::Reader,
     view::View,
 };
@@ -20,7 +20,7 @@ pub struct PlannedRead {
     /// The name of the stream, if it is a fork.
     pub(super) fork: Option<StreamName>,
     pub(super) row: Arc<StreamRow>,
-    pub(super) identity: Identity,
+    pub(super) token: IncarnationToken,
     pub(super) from: Offset,
 }
 
@@ -28,7 +28,7 @@ impl PlannedRead {
     /// The incarnation and the offset at which it starts.
     #[must_use]
     pub fn start(&self) -> (IncarnationToken, Offset) {
-        (self.identity.token, self.from)
+        (self.token, self.from)
     }
 
     /// Whether the follower is at the tail.
@@ -55,7 +55,7 @@ impl PlannedRead {
             view,
             fork,
             row,
-            identity,
+            token,
             from,
         } = self;
         let plan = ReadPlan::of(&row, from, Offset(from.0.saturating_add(want_bytes)).min(row.tail));
@@ -66,7 +66,7 @@ impl PlannedRead {
             }
             None => ForkChain::own(view, &row),
         };
-        Ok(Reading::of(chain, row, plan, piece_bytes, identity))
+        Ok(Reading::of(chain, row, plan, piece_bytes, token))
     }
 }
 

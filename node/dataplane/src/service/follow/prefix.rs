@@ -98,7 +98,7 @@ impl Follower {
             };
             let name = stream.waiter.stream().name();
             discovery.remove(name);
-            discovery.insert_finished(name, position.incarnation, position.identity.token);
+            discovery.insert_finished(name, position.incarnation, position.token);
             self.streams.remove(&key);
         }
         self.release_unused();

@@ -7,8 +7,9 @@ use node_model::stream::{IncarnationToken, ReadPosition, StreamName, StreamRow, 
 
 use super::{Position, Progress, Resolved, Start, StartOffset};
 use crate::service::{
+    Expected,
     error::{Bound, ReadError, ReadFailure},
-    read::{Identity, MESSAGE_END, Reading},
+    read::{MESSAGE_END, Reading},
     reader::{Query, Reader, Window},
     view::View,
 };
@@ -20,7 +21,7 @@ pub(super) const CONCURRENCY: Quantum = Quantum::new(1..=16);
 pub(super) struct Selected {
     pub(super) stream: StreamName,
     pub(super) view: View,
-    pub(super) found: Option<(Arc<StreamRow>, Identity)>,
+    pub(super) found: Option<(Arc<StreamRow>, IncarnationToken)>,
     pub(super) from: StartOffset,
     /// Applies if `from` is the beginning.
     pub(super) window: Window,
@@ -38,13 +39,13 @@ impl Selected {
         row: Option<Arc<StreamRow>>,
     ) -> Self {
         let found = row.map(|row| {
-            let identity = Identity::of(&view, &stream, &row);
-            (row, identity)
+            let token = view.token(&stream, &row);
+            (row, token)
         });
-        let (from, window, reported) = start.of(index, &stream, found.as_ref().map(|(_, identity)| identity.token));
+        let (from, window, reported) = start.of(index, &stream, found.as_ref().map(|(_, token)| token));
         let is_finished = found
             .as_ref()
-            .is_some_and(|(row, identity)| start.is_finished(&stream, row, identity.token));
+            .is_some_and(|(row, token)| start.is_finished(&stream, row, token));
         let reported = reported.or(is_finished.then_some(Progress::Closed));
         Self {
             stream,
@@ -57,7 +58,7 @@ impl Selected {
     }
 
     pub(super) fn token(&self) -> Option<IncarnationToken> {
-        self.found.as_ref().map(|(_, identity)| identity.token)
+        self.found.as_ref().map(|(_, token)| token)
     }
 }
 
@@ -119,17 +120,31 @@ impl Resolver {
         }
     }
 
+    /// Gives a start offset the token of its stream, if that has inherited it as a fork or a copy.
+    pub(super) async fn adopt_inherited(&self, selected: &mut Selected, deadline: Instant) -> Result<(), ReadError> {
+        let (Some((row, current)), (position, token @ Some(_))) = (&selected.found, selected.from) else {
+            return Ok(());
+        };
+        let expected = Expected::default().at(position, token);
+        match self.reader.check(expected, row, *current, deadline).await {
+            Ok(()) => selected.from.1 = Some(*current),
+            Err(ReadError::IncarnationMismatch { .. } | ReadError::NotFound) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
     /// Resolves the start in a stream.
     pub(super) async fn resolve(&self, selected: &Selected, deadline: Instant) -> Result<Resolved, ReadError> {
         let (stream, (read_from, expected)) = (&selected.stream, selected.from);
-        let Some((row, identity)) = &selected.found else {
+        let Some((row, token)) = &selected.found else {
             return Ok(Resolved::default());
         };
         let beginning = || Resolved {
             row: Some(row.clone()),
             position: None,
         };
-        if expected.is_some_and(|expected| expected != identity.token) {
+        if expected.is_some_and(|expected| expected != token) {
             return Ok(beginning());
         }
         let query = Query {
@@ -161,7 +176,7 @@ impl Resolver {
             .renews
             .then(|| self.reader.keep_alive(stream, row.lifetime))
             .flatten();
-        let mut position = Position::new(row, *identity, next, keep_alive);
+        let mut position = Position::new(row, *token, next, keep_alive);
         (position.reported, position.is_known) = (selected.reported, expected.is_some());
         Ok(Resolved {
             row: Some(newest),

@@ -106,7 +106,7 @@ impl Follower {
     ) -> Result<Self, FollowError> {
         let FollowQuery {
             selection,
-            start,
+            mut start,
             mut local,
             may_defer,
         } = query;
@@ -141,6 +141,13 @@ impl Follower {
             mut unavailable,
             mut unconfirmed,
         } = lookup;
+        // A client that tracks its positions takes another token for a deletion, so it converts them itself.
+        if let Start::Offsets(offsets, _) = &mut start {
+            for (offset, selected) in offsets.iter_mut().zip(&mut selected) {
+                follower.resolver().adopt_inherited(selected, deadline).await?;
+                *offset = selected.from;
+            }
+        }
         if local && start.may_resume() {
             unconfirmed = follower.groups();
         }
@@ -152,8 +159,8 @@ impl Follower {
             .retain(|(_, name)| !unavailable.iter().any(|(stream, _)| Some(stream) == name.as_ref()));
         selected.retain(
             |Selected { stream, found, .. }| match (found, &mut follower.discovery) {
-                (Some((row, identity)), Some(discovery)) if start.is_finished(stream, row, identity.token) => {
-                    discovery.insert_finished(stream.name(), row.incarnation, identity.token);
+                (Some((row, token)), Some(discovery)) if start.is_finished(stream, row, token) => {
+                    discovery.insert_finished(stream.name(), row.incarnation, token);
                     false
                 }
                 _ => true,

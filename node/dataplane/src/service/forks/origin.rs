@@ -9,6 +9,7 @@ use node_model::stream::{
 
 use super::Forks;
 use crate::service::{
+    Expected,
     error::{ReadError, ReadFailure},
     read::Reading,
     reader::{Query, retrying},
@@ -43,14 +44,14 @@ pub enum NoOrigin {
 }
 
 impl Forks {
-    /// Finds the origin of a fork, as of now. The source must have the `expected` token, if that is given. Messages end with the byte `end`.
+    /// Finds the origin of a fork, as of now. The source must be as `expected`. Messages end with the byte `end`.
     ///
     /// # Errors
     /// When it is not there; see [`NoOrigin`].
     pub async fn origin(
         &self,
         request: &ForkRequest,
-        expected: Option<IncarnationToken>,
+        expected: Expected,
         end: u8,
         deadline: Instant,
     ) -> Result<Origin, NoOrigin> {
@@ -66,7 +67,7 @@ impl Forks {
     async fn find_origin(
         &self,
         request: &ForkRequest,
-        expected: Option<IncarnationToken>,
+        expected: Expected,
         end: u8,
         deadline: Instant,
     ) -> Result<Origin, NoOrigin> {
@@ -77,9 +78,8 @@ impl Forks {
             Err(error) => return Err(NoOrigin::Read(error)),
         };
         let current = IncarnationToken::of(&request.source, &row, view.restores());
-        if expected.is_some_and(|expected| expected != current) {
-            return Err(NoOrigin::Read(ReadError::IncarnationMismatch { current }));
-        }
+        let checked = self.reader.check(expected, &row, current, deadline).await;
+        checked.map_err(NoOrigin::Read)?;
         let differs = |request: &String| !same_content_type(request, &row.content_type);
         if request.content_type.as_ref().is_some_and(differs) {
             let expected = row.content_type.clone();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::Instant;
 use node_model::ids::MemberId;
-use node_model::stream::{History, Offset};
+use node_model::stream::{History, IncarnationToken, Offset, StreamName, StreamRow};
 use node_raftstore::replication::GroupView;
 
 use super::{
@@ -59,6 +59,11 @@ impl View {
     /// As [`GroupView::restores`], which needs no replica.
     pub fn restores(&self) -> u64 {
         self.replicas.local.restores()
+    }
+
+    /// The token of a stream of this group.
+    pub fn token(&self, stream: &StreamName, row: &StreamRow) -> IncarnationToken {
+        IncarnationToken::of(stream, row, self.restores())
     }
 
     /// The history of the group, if it had started when the last query ran.

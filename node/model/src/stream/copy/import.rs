@@ -29,6 +29,9 @@ pub struct Import {
     pub producers: Vec<ProducerInfo>,
     /// Set in the last import of a pass.
     pub finish: Option<WriterState>,
+    /// Whether the copy keeps where its imported data ends. The node sets it, and the version of the command stores it.
+    #[serde(skip)]
+    pub records_end: bool,
 }
 
 /// What an import stores besides the stream's row.

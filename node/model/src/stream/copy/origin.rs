@@ -5,6 +5,7 @@ use sha2::{Digest, Sha256};
 
 use crate::stream::incarnation::IncarnationToken;
 use crate::stream::name::StreamName;
+use crate::stream::offset::Offset;
 use crate::stream::row::{CopySource, CopyStatus, StreamRow};
 use crate::stream::versioned;
 
@@ -83,6 +84,18 @@ impl StreamRow {
     #[must_use]
     pub fn copy_status(&self) -> Option<CopyStatus> {
         self.origin.as_ref().map(|origin| origin.status)
+    }
+
+    /// Whether it is a copy, and has its bytes before an offset from the stream with this token.
+    #[must_use]
+    pub fn has_copied(&self, offset: Offset, token: IncarnationToken) -> bool {
+        let origin = self.origin.as_deref();
+        let origin = origin.filter(|origin| origin.source.incarnation == u64::from(token));
+        let end = origin.and_then(|origin| match origin.status {
+            CopyStatus::Modified => origin.end,
+            _ => Some(self.tail),
+        });
+        Some(offset) <= end
     }
 
     /// Does nothing unless it is a copy.

@@ -78,7 +78,7 @@ pub use row::{
     Change, Close, EntryDetails, Holder, Lease, Link, Phase, Registration, RegistrationState, SnapshotEntry,
     Subscription, SubscriptionRow, Target, Wake, WakeStep, Watch,
 };
-pub use spelling::pattern_warning;
+pub use spelling::check_spelling;
 pub use token::{Claimant, Secret, WakeClaims, WakeId};
 pub use transaction::Transaction;
 pub use triggers::Triggers;

@@ -5,9 +5,11 @@ use super::pattern::{GLOBSTAR, STAR};
 /// What precedes the path of a stream in its URL.
 const ROOT: &str = "v1/stream/";
 
-/// A warning that gives the right spelling, if the text of a pattern looks like a mistake.
-#[must_use]
-pub fn pattern_warning(text: &str) -> Option<String> {
+/// A warning that gives the right spelling, if a pattern is a single name, which is rarely meant.
+///
+/// # Errors
+/// The right spelling of a pattern that would match none of the streams that its author means.
+pub fn check_spelling(text: &str) -> Result<Option<String>, String> {
     let trimmed = text.trim();
     let is_url = trimmed.contains("://") || trimmed.trim_start_matches('/').starts_with(ROOT);
     let below_root = trimmed.split_once(ROOT).filter(|_| is_url).map(|(_, path)| path);
@@ -28,13 +30,16 @@ pub fn pattern_warning(text: &str) -> Option<String> {
         reasons.push("a wildcard is a whole segment, * or **, and all else is literal");
     }
     let has_wildcard = segments.iter().any(|segment| [STAR, GLOBSTAR].contains(segment));
+    let is_mistake = !reasons.is_empty() || !has_wildcard && trimmed.ends_with('/');
     if !has_wildcard && (trimmed.ends_with('/') || segments.len() == 1) {
         reasons.push("without a wildcard it names one stream, and not those below it");
         spelling = format!("{spelling}/{GLOBSTAR}").trim_start_matches('/').to_owned();
     }
-    let reasons = reasons.join("; ");
-    (!reasons.is_empty())
-        .then(|| format!("the pattern {text:?} probably matches none of your streams: {reasons}. Write {spelling:?}"))
+    let advice = format!("{}. Write {spelling:?}", reasons.join("; "));
+    if is_mistake {
+        return Err(format!("the pattern {text:?} cannot match: {advice}, or name the streams one by one"));
+    }
+    Ok((!reasons.is_empty()).then(|| format!("the pattern {text:?} probably matches none of your streams: {advice}")))
 }
 
 /// The wildcard that a literal segment seems to stand for.
@@ -67,12 +72,14 @@ mod tests {
             ("http://localhost:4437/v1/stream/orders/", "orders/**"),
             ("orders/* ", "orders/*"),
         ] {
-            let warning = pattern_warning(text).unwrap_or_default();
-            assert!(warning.ends_with(&format!("Write {spelling:?}")), "{text}: {warning}");
-            assert_eq!(pattern_warning(spelling), None, "{spelling}");
+            let checked = check_spelling(text);
+            assert_eq!(checked.is_ok(), text == "orders", "{text}");
+            let advice = checked.map_or_else(|error| error, Option::unwrap_or_default);
+            assert!(advice.contains(&format!("Write {spelling:?}")), "{text}: {advice}");
+            assert_eq!(check_spelling(spelling), Ok(None), "{spelling}");
         }
         for text in ["*", "/orders/*/", "orders/1", "tenants/v1/stream/*", "users/a:b/*"] {
-            assert_eq!(pattern_warning(text), None, "{text}");
+            assert_eq!(check_spelling(text), Ok(None), "{text}");
         }
     }
 }

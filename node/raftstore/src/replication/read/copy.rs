@@ -80,7 +80,7 @@ impl GroupView {
     pub fn producers(&self, name: &StreamName, cursor: &str) -> io::Result<Option<(Arc<StreamRow>, ProducerPage)>> {
         let first = ProducerPage::first_row(cursor).ok_or_else(|| io::Error::other("invalid cursor of producers"))?;
         // Held during the scan: no producer may be ahead of the row.
-        let mut state = self.machine.state();
+        let mut state = self.machine.state_to_read(name)?;
         let Some(row) = self.machine.row(&mut state, name)? else {
             return Ok(None);
         };

@@ -37,7 +37,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn observed_row(&self, name: &StreamName) -> io::Result<ObservedRow> {
-        let mut state = self.machine.state();
+        let mut state = self.machine.state_to_read(name)?;
         Ok(ObservedRow {
             row: self.machine.row(&mut state, name)?,
             applied_next: state.applied_next(),

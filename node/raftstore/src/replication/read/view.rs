@@ -63,7 +63,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn row(&self, name: &StreamName) -> io::Result<Option<Arc<StreamRow>>> {
-        let mut state = self.machine.state();
+        let mut state = self.machine.state_to_read(name)?;
         self.machine.row(&mut state, name)
     }
 
@@ -91,7 +91,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn producer(&self, name: &StreamName, id: &str) -> io::Result<Option<(Arc<StreamRow>, Option<ProducerState>)>> {
-        let mut state = self.machine.state();
+        let mut state = self.machine.state_to_read(name)?;
         let Some(row) = self.machine.row(&mut state, name)? else {
             return Ok(None);
         };
@@ -337,7 +337,7 @@ impl GroupView {
     /// # Errors
     /// If the index fails.
     pub fn hold(&self, name: &StreamName) -> io::Result<Option<(Arc<StreamRow>, Vec<RetentionGuard>)>> {
-        let mut state = self.machine.state();
+        let mut state = self.machine.state_to_read(name)?;
         let Some(row) = self.machine.row(&mut state, name)? else {
             return Ok(None);
         };

@@ -298,15 +298,30 @@ impl StateMachine {
         Ok(!index.scan(&objects.from, &objects.to, 1)?.is_empty())
     }
 
+    /// Its holder may read the index, and so wait for the disk.
     #[track_caller]
     pub(crate) fn state(&self) -> MutexGuard<'_, GroupState> {
-        self.state.acquire()
+        self.state.acquire_slow(None)
+    }
+
+    /// The same, to look up a stream. A row that is not cached is first read without the lock, which brings it into the cache of the
+    /// index. Otherwise all requests of the group would wait for the disk with each such reader.
+    #[track_caller]
+    pub(crate) fn state_to_read(&self, name: &StreamName) -> io::Result<MutexGuard<'_, GroupState>> {
+        let mut state = self.state();
+        if state.caches.streams.get(name).is_some() {
+            return Ok(state);
+        }
+        let rows = self.rows(&state);
+        drop(state);
+        self.index.get(&rows.stream_key(name))?;
+        Ok(self.state())
     }
 
     /// As [`StateMachine::state`], with one of [`node_model::lock_labels`].
     #[track_caller]
     pub(crate) fn state_for(&self, label: &'static str) -> MutexGuard<'_, GroupState> {
-        self.state.acquire_as(label)
+        self.state.acquire_slow(Some(label))
     }
 
     /// Digests of the state, to compare it with other replicas.

@@ -32,12 +32,11 @@ pub(super) struct Items {
     cx: Context,
     /// That of the request, with only its credentials: nothing else in it may affect an item.
     head: Parts,
-    qualified: bool,
     started: Instant,
 }
 
 impl Items {
-    pub(super) fn new(cx: &Context, request: &Parts, qualified: bool) -> Self {
+    pub(super) fn new(cx: &Context, request: &Parts) -> Self {
         let (mut head, ()) = Request::new(()).into_parts();
         (head.method, head.uri) = (Method::POST, request.uri.clone());
         if let Some(credentials) = request.headers.get(header::AUTHORIZATION) {
@@ -46,7 +45,6 @@ impl Items {
         Self {
             cx: item_context(cx),
             head,
-            qualified,
             started: Instant::now(),
         }
     }
@@ -70,9 +68,6 @@ impl Items {
             Box::new(AuditRecord::new(action, path_of(&write.stream), account, cx.ip))
         });
         let executing = async {
-            if self.qualified {
-                conditions::require_upgrade(&cx).await?;
-            }
             conditions::require_support(&cx, &write).await?;
             let mut held = cx.body_budget().reserve();
             held.grow(body.len()).await?;
@@ -109,10 +104,7 @@ impl Items {
         let status = match result {
             Ok(written) => {
                 let spelling = Spelling {
-                    token: written
-                        .position
-                        .and_then(|position| position.token)
-                        .filter(|_| self.qualified),
+                    token: written.position.and_then(|position| position.token),
                     restore: self.cx.node.membership.last_restore(),
                 };
                 results.add_success(index, &written, spelling);
@@ -131,9 +123,7 @@ impl Items {
     fn failure(&self, error: ApiError) -> Response<ResponseBody> {
         let mut error = refusal::unless_joining(error, &self.cx.node);
         self.cx.counts.rejected(error.status, error.code);
-        if self.qualified {
-            offsets::qualify_error(&mut error);
-        }
+        offsets::qualify_error(&mut error);
         let mut response = response::error(error);
         if let Some(restore) = self.cx.node.membership.last_restore() {
             restored_tags::qualify(response.headers_mut(), restore);

@@ -83,7 +83,7 @@ pub(super) async fn batch(
     // The reservation now covers the bodies of the items.
     drop(batch);
     drop(body);
-    let shared = Items::new(cx, head, options.qualified);
+    let shared = Items::new(cx, head);
     let deadline = options.wait.map_or(cx.deadline(), |wait| {
         cx.deadline().min(Instant::now() + wait.min(config.request_deadline))
     });

@@ -5,12 +5,12 @@ use std::io::Write as _;
 use bytes::Bytes;
 use http::{HeaderName, Response, StatusCode, header};
 use node_membership::identity::Restore;
-use node_model::stream::IncarnationToken;
+use node_model::stream::{IncarnationToken, PrintedOffset};
 use serde::Serializer as _;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use crate::http::{
-    offsets::PrintedOffset, response::Field, response_body::ResponseBody, restored_tags, written::Written,
+    response::Field, response_body::ResponseBody, restored_tags, written::Written,
 };
 
 /// The length of a line for a producer's append, approximately.
@@ -19,7 +19,6 @@ const LINE_BYTES: usize = 288;
 /// What is added to the offsets and tags of a result.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Spelling {
-    /// Set with `offsets=qualified`.
     pub(super) token: Option<IncarnationToken>,
     pub(super) restore: Option<Restore>,
 }

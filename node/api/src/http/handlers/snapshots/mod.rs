@@ -16,8 +16,10 @@ mod upload;
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
+use net::rt::Instant;
 use node_dataplane::service::read::Reading;
-use node_model::stream::{Command, Condition, Offset, Op, Refusal, SnapshotOp, StreamName, StreamPosition};
+use node_dataplane::service::Expected;
+use node_model::stream::{PrintedOffset, Command, Condition, Offset, Op, Refusal, SnapshotOp, StreamName, StreamPosition};
 
 use super::{
     conditions,
@@ -33,9 +35,8 @@ use crate::http::{
         STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, closed_headers, condition, in_ascii, value,
     },
     lifetime,
-    offsets::PrintedOffset,
     query, refusal,
-    request::{Expected, ReadRequest, SnapshotRequest},
+    request::{ReadRequest, SnapshotRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
     rewrite::StateOffsets,
@@ -72,7 +73,7 @@ pub(super) async fn snapshots(
         SnapshotRequest::Remove { offset } => remove(cx, &target, offset).await,
         SnapshotRequest::Trim { offset } => trim(cx, head, target, offset).await,
         SnapshotRequest::Bootstrap { local } => {
-            memory::repeatable(cx, head, || bootstrap(cx, head, &target, local)).await
+            memory::repeatable(cx, head, || bootstrap(cx, &target, local)).await
         }
     }
 }
@@ -81,27 +82,23 @@ pub(super) async fn snapshots(
 pub(super) async fn read(cx: &Context, stream: &StreamName, read: &ReadRequest) -> HttpResult {
     let target = Target {
         stream: stream.clone(),
-        expected: read.incarnation,
+        expected: read.expected,
     };
     loop {
         let (row, blob, _) = target.complete_state(cx, read.local).await?;
         let Some((blob, newest)) = blob.zip(row.snapshot.as_deref()) else {
-            let response = catch_up(cx, stream, read).await?;
-            // A snapshot that was published meanwhile may have allowed a trim, which the response would silently skip.
-            let now = cx.node.reader.look(stream, true, cx.deadline()).await;
-            let now = now.map_err(refusal::read_failed)?;
-            let is_incomplete = cx.node.reader.has_incomplete_state(now.clone(), cx.deadline()).await;
-            if now.snapshot.is_none() && !is_incomplete.map_err(refusal::read_failed)? {
-                return Ok(response);
+            match catch_up(cx, stream, read).await {
+                // A snapshot that was published meanwhile has allowed a trim.
+                Err(error) if error.code == "offset_trimmed" && Instant::now() < cx.deadline() => continue,
+                result => return result,
             }
-            continue;
         };
         let token = blob.token();
         // The response has no entity tag.
         if matches!(read.if_match, Some(Condition::Tags(_))) {
             return Err(refusal::refused(&Refusal::IfMatch { position: None }).with_token(Some(token)));
         }
-        let identity = cx.cursor_identity(stream, token, blob.has_history());
+        let identity = cx.cursor_identity(stream, token);
         // Without `Stream-Up-To-Date`, so that clients go on to read the stream.
         let mut response = blob_response(cx, blob, newest.offset);
         let headers = response.headers_mut();
@@ -118,7 +115,7 @@ async fn newest(cx: &Context, head: &Parts, target: &Target, local: bool) -> Htt
     let (row, token) = target.look_up(cx, local).await?;
     let newest = row.snapshot.as_deref();
     let newest = newest.ok_or_else(|| no_snapshot().with_token(Some(token)))?;
-    let offset = PrintedOffset(newest.offset, query::is_qualified(&head.uri)?.then_some(token));
+    let offset = PrintedOffset(newest.offset, Some(token));
     let (path, query) = (head.uri.path(), head.uri.query());
     let query = |separator| query.map_or(String::new(), |query| format!("{separator}{query}"));
     // Relative to the requested path: a proxy may have removed a prefix, and clients may not reach this node's own host.
@@ -197,8 +194,9 @@ async fn remove(cx: &Context, target: &Target, offset: Offset) -> HttpResult {
 async fn trim(cx: &Context, head: &Parts, target: Target, offset: Offset) -> HttpResult {
     let (row, before) = target.look_up_for_write(cx).await?;
     check_boundary(cx, &target.stream, &row, offset).await?;
+    let token = target.token_for(cx, &before);
     let mut command = Command::new(target.stream, Op::Snapshot(SnapshotOp::Trim { offset }), Bytes::new());
-    command.options.incarnation = target.expected.token();
+    command.options.incarnation = token;
     let if_none_match = condition(&head.headers, &http::header::IF_NONE_MATCH)?;
     conditions::check_command(cx, if_none_match.as_ref(), &command).await?;
     let outcome = submit(cx, head, &[], &mut command).await?;
@@ -211,7 +209,7 @@ async fn trim(cx: &Context, head: &Parts, target: Target, offset: Offset) -> Htt
 }
 
 /// The newest snapshot and everything after it, as of one moment.
-async fn bootstrap(cx: &Context, head: &Parts, target: &Target, local: bool) -> HttpResult {
+async fn bootstrap(cx: &Context, target: &Target, local: bool) -> HttpResult {
     let (row, snapshot, rest) = target.complete_state(cx, local).await?;
     let boundary = boundary(cx);
     let newest = row.snapshot.as_deref();
@@ -220,11 +218,10 @@ async fn bootstrap(cx: &Context, head: &Parts, target: &Target, local: bool) -> 
         ..row.position()
     };
     let mut response = response::at_position(StatusCode::OK, &position);
-    let identity = cx.cursor_identity(&target.stream, rest.token(), rest.has_history());
+    let identity = cx.cursor_identity(&target.stream, rest.token());
     put_cursor(response.headers_mut(), None, identity, row.tail);
-    let qualifier = query::is_qualified(&head.uri)?.then_some(rest.token());
     let has_offsets = cx.node.config.http.state_offsets && rest.is_json();
-    let state_offsets = has_offsets.then(|| StateOffsets::new(qualifier));
+    let state_offsets = has_offsets.then(|| StateOffsets::new(rest.token()));
     *response.body_mut() = multipart::body(snapshot, rest, state_offsets, &boundary);
     let headers = response.headers_mut();
     let content_type = value(format!("multipart/mixed; boundary={boundary}"));

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use node_dataplane::service::{Query, read::Reading};
+use node_dataplane::service::{Expected, Query, read::Reading};
 use node_model::stream::{
-    IncarnationToken, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition, StreamRow,
+    IncarnationToken, LOG_FORMAT_HISTORY, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition, StreamRow,
 };
 
-use super::super::{conditions::require_upgrade, context::Context};
-use crate::http::{errors::ApiError, refusal, request::Expected, response};
+use super::super::{conditions::{look_up, require_upgrade}, context::Context, read::lacks_beginning};
+use crate::http::{errors::ApiError, refusal, response};
 
 /// A stream, and the incarnation that the request expects.
 pub(super) struct Target {
@@ -23,15 +23,13 @@ impl Target {
         cx: &Context,
         local: bool,
     ) -> Result<(Arc<StreamRow>, IncarnationToken), ApiError> {
-        let head = cx.node.reader.head(&self.query(cx, local)).await;
-        let head = head.map_err(refusal::read_failed)?;
-        self.check_agreement(head.token)?;
+        let head = look_up(cx, &self.stream, self.expected, local).await?;
         Ok((head.row, head.token))
     }
 
-    /// The linearizable state of the stream, for early checks. The command must carry the expected token, too.
+    /// The linearizable state of the stream, for early checks. The command must carry [`Target::token_for`] it.
     pub(super) async fn look_up_for_write(&self, cx: &Context) -> Result<(Arc<StreamRow>, StreamPosition), ApiError> {
-        if self.expected.token().is_some() {
+        if self.expected.token.is_some() {
             require_upgrade(cx).await?;
         }
         let (row, token) = self.look_up(cx, false).await?;
@@ -49,9 +47,7 @@ impl Target {
         local: bool,
     ) -> Result<(Arc<StreamRow>, Option<Reading>, Reading), ApiError> {
         let begun = cx.node.reader.bootstrap(&self.query(cx, local)).await;
-        let (row, blob, rest) = begun.map_err(refusal::read_failed)?;
-        self.check_agreement(rest.token())?;
-        Ok((row, blob, rest))
+        begun.map_err(refusal::read_failed)
     }
 
     /// As [`Target::bootstrap`], but fails if retention has deleted the snapshot, or a fork has not inherited it: the
@@ -62,26 +58,23 @@ impl Target {
         local: bool,
     ) -> Result<(Arc<StreamRow>, Option<Reading>, Reading), ApiError> {
         let (row, blob, rest) = self.bootstrap(cx, local).await?;
-        let is_incomplete = cx.node.reader.has_incomplete_state(row.clone(), cx.deadline()).await;
-        if is_incomplete.map_err(refusal::read_failed)? {
-            return Err(refusal::incomplete_state(row.earliest).with_token(Some(rest.token())));
+        if row.snapshot.is_none() && lacks_beginning(cx, &row).await? {
+            return Err(refusal::beginning_replaced(&row).with_token(Some(rest.token())));
         }
         Ok((row, blob, rest))
     }
 
     fn query(&self, cx: &Context, local: bool) -> Query {
         Query {
-            incarnation: self.expected.token(),
+            expected: self.expected,
             ..Query::new(self.stream.clone(), ReadPosition::Start, local, cx.deadline())
         }
     }
 
-    /// Fails if the header and the offset have different tokens. The service checks only one of them.
-    fn check_agreement(&self, current: IncarnationToken) -> Result<(), ApiError> {
-        if self.expected.is_contradictory {
-            return Err(refusal::incarnation_mismatch(current));
-        }
-        Ok(())
+    /// The token with which a command reaches only the incarnation that was looked up, if the request names one.
+    pub(super) fn token_for(&self, cx: &Context, position: &StreamPosition) -> Option<IncarnationToken> {
+        let is_supported = cx.node.membership.log_format() >= LOG_FORMAT_HISTORY;
+        position.token.filter(|_| self.expected.is_set() && is_supported)
     }
 }
 

@@ -101,7 +101,7 @@ async fn begin_upload<'a>(
 ) -> Result<Upload<'a>, ApiError> {
     let if_none_match = condition(&head.headers, &IF_NONE_MATCH)?;
     let (row, position) = target.look_up_for_write(cx).await?;
-    let Target { stream, expected } = target;
+    let (expected, stream) = (target.token_for(cx, &position), target.stream);
     let is_there = row.snapshot.as_ref().is_some_and(|newest| newest.offset == offset);
     if is_there && if_none_match.is_some_and(|condition| condition.has(&position.etag())) {
         return Err(refusal::none_match(&position));
@@ -118,7 +118,7 @@ async fn begin_upload<'a>(
         digest: Sha256::new(),
     };
     let mut begin = upload.command(begin, Bytes::new());
-    begin.options.incarnation = expected.token();
+    begin.options.incarnation = expected;
     let begun = upload.execute(begin).await.map_err(nothing_published)?;
     upload.blob = expect_outcome!(begun, SnapshotOutcome::Begun { blob } => blob).map_err(internal)?;
     Ok(upload)

@@ -2,12 +2,14 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use net::rt::Quantum;
+use node_dataplane::service::{Expected, ReadError};
 use node_model::stream::{Offset, ReadPosition, subscription::Ack};
 use node_subscriptions::{Found, lease::Bearer};
 
 use super::super::{context::Context, read::check_boundary};
 use crate::http::{
     errors::{ApiError, ErrorCode},
+    refusal,
     request::subscription_body::{Cursor, invalid},
 };
 
@@ -90,9 +92,12 @@ async fn ack(cx: &Context, worker: &Bearer, cursor: Cursor, found: Option<Found>
 pub(super) async fn target(cx: &Context, cursor: &Cursor, found: &Found) -> Result<Offset, ApiError> {
     let offset = cursor.offset(Some(found));
     let (earliest, tail) = (found.row.earliest, found.row.tail);
-    if cursor.is_of_other_incarnation(found) {
-        return Err(invalid("offset: it belongs to another incarnation of the stream"));
-    }
+    let expected = Expected::default().at(cursor.position, cursor.incarnation);
+    let checked = cx.node.reader.check(expected, &found.row, found.token, cx.deadline()).await;
+    checked.map_err(|error| match error {
+        ReadError::IncarnationMismatch { .. } => invalid("offset: it belongs to another incarnation of the stream"),
+        error => refusal::read_failed(error),
+    })?;
     if !(earliest..=tail).contains(&offset) {
         return Err(invalid(format!(
             "offset: the stream has the offsets from {earliest} to {tail}"

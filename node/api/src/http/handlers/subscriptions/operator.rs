@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::{StatusCode, request::Parts};
 use http_body::Body;
+use node_model::stream::PrintedOffset;
 use node_model::stream::subscription::{Operation, Subscription, SubscriptionId, SubscriptionRefusal};
 use node_subscriptions::SubscriptionError;
 use serde_json::json;
@@ -73,7 +74,8 @@ async fn seek(cx: &Context, head: &Parts, row: &Subscription, cursor: Cursor) ->
     let found = found.map_err(|error| errors::failed(error, head))?.pop().flatten();
     let found = found.ok_or_else(|| invalid("stream: it does not exist"))?;
     let offset = cursors::target(cx, &cursor, &found).await?;
-    let moved = json!({ "path": cursor.stream.path(), "acked_offset": offset.to_string(), "tail_offset": found.row.tail.to_string() });
+    let [acked, tail] = [offset, found.row.tail].map(|offset| PrintedOffset(offset, Some(found.token)).to_string());
+    let moved = json!({ "path": cursor.stream.path(), "acked_offset": acked, "tail_offset": tail });
     let seek = Operation::Seek {
         stream: cursor.stream,
         offset,

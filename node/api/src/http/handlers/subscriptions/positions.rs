@@ -23,7 +23,7 @@ pub(super) async fn get(cx: &Context, head: &Parts, id: &SubscriptionId, after: 
     let page = subscriptions.describe(id, after.clone(), cx.deadline()).await;
     let page = page.map_err(failed)?;
     let details = subscriptions.cursor_details(&page, after, cx.deadline()).await;
-    let mut view = views::subscription(subscriptions, &page);
+    let mut view = views::subscription(subscriptions, &page, &[]);
     for (place, details) in details.map_err(failed)?.into_iter().enumerate() {
         view["streams"][place]["incarnation"] = details.incarnation.to_string().into();
         view["streams"][place]["close_acked"] = details.is_close_acked.into();

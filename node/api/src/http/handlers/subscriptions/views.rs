@@ -4,7 +4,7 @@ use node_dataplane::admin_api::{
     Extensible, SubscriptionPage, SubscriptionReport, SubscriptionStatus, SubscriptionType,
 };
 use node_model::stream::{
-    StreamName,
+    IncarnationToken, PrintedOffset, StreamName,
     subscription::{Delivery, Lease, Link, Pattern, Phase, Progress, SnapshotEntry, Subscription},
 };
 use node_model::timestamp;
@@ -15,8 +15,19 @@ use node_subscriptions::{
 };
 use serde_json::{Value, json};
 
-/// A subscription with a page of its streams. Without limits, it has only the fields of the protocol.
-pub(super) fn subscription(subscriptions: &Subscriptions, description: &Description) -> Value {
+/// A subscription with a page of its streams.
+pub(super) async fn identified(subscriptions: &Subscriptions, description: &Description) -> Value {
+    let tokens = subscriptions.identify(&description.streams).await;
+    subscription(subscriptions, description, &tokens)
+}
+
+/// The same, given the tokens for its offsets.
+pub(super) fn subscription(
+    subscriptions: &Subscriptions,
+    description: &Description,
+    tokens: &[Option<IncarnationToken>],
+) -> Value {
+    let tokens = tokens.iter().copied().chain(std::iter::repeat(None));
     let row = &description.row;
     let mut config = configuration(row);
     if row.config.is_webhook() {
@@ -28,7 +39,7 @@ pub(super) fn subscription(subscriptions: &Subscriptions, description: &Descript
         "subscription_id": row.id.as_str(),
         "type": kind(row),
         "pattern": config["pattern"],
-        "streams": description.streams.iter().map(link).collect::<Value>(),
+        "streams": description.streams.iter().zip(tokens).map(link).collect::<Value>(),
     }));
     config["status"] = json!(delivery_status(row));
     config["description"] = json!(row.config.description);
@@ -38,7 +49,7 @@ pub(super) fn subscription(subscriptions: &Subscriptions, description: &Descript
 }
 
 /// The wakes and the backlog of a subscription.
-pub(super) fn status(subscriptions: &Subscriptions, status: Status) -> Value {
+pub(super) async fn status(subscriptions: &Subscriptions, status: Status) -> Value {
     let Status {
         mut row,
         leases,
@@ -48,7 +59,12 @@ pub(super) fn status(subscriptions: &Subscriptions, status: Status) -> Value {
     } = status;
     let now_ms = subscriptions.now_ms(&row.id);
     let config = configuration(&row);
-    let streams = |links: &[Link]| links.iter().map(|link| pending(link, now_ms)).collect::<Value>();
+    let entries: Vec<_> = oldest.iter().chain(&deferred).cloned().map(SnapshotEntry::from).collect();
+    let mut tokens = subscriptions.identify(&entries).await.into_iter();
+    let mut streams = |links: &[Link]| {
+        let identified = links.iter().zip(&mut tokens);
+        identified.map(|(link, token)| pending(link, token, now_ms)).collect::<Value>()
+    };
     let details = json!({
         "description": row.config.description,
         "wake_size": row.pool.as_ref().map(|pool| pool.wake_size.min(pool.limits.streams_per_wake())),
@@ -107,22 +123,22 @@ fn with_cursor(mut view: Value, next: Option<String>) -> Value {
     view
 }
 
-fn link(entry: &SnapshotEntry) -> Value {
+fn link((entry, token): (&SnapshotEntry, Option<IncarnationToken>)) -> Value {
     json!({
         "path": entry.stream.path(),
         "link_type": if entry.is_explicit { "explicit" } else { "glob" },
-        "acked_offset": entry.acked.to_string(),
+        "acked_offset": PrintedOffset(entry.acked, token).to_string(),
     })
 }
 
-fn pending(link: &Link, now_ms: u64) -> Value {
+fn pending(link: &Link, token: Option<IncarnationToken>, now_ms: u64) -> Value {
     let progress = link.progress.as_ref();
     let failures = progress.and_then(|progress| progress.failures);
     let is_parked = progress.is_some_and(|progress| progress.is_parked());
     without_nulls(json!({
         "path": link.stream.path(),
-        "acked_offset": link.acked.to_string(),
-        "tail_offset": link.tail.to_string(),
+        "acked_offset": PrintedOffset(link.acked, token).to_string(),
+        "tail_offset": PrintedOffset(link.tail, token).to_string(),
         "pending_bytes": link.tail.0 - link.acked.0,
         "age_ms": progress.map(|progress| now_ms.saturating_sub(progress.since_ms)),
         "failed_attempts": progress.map_or(0, Progress::own_failures),

@@ -1,4 +1,4 @@
-//! The binding of cursors to an incarnation, and a fuzz test of their parser.
+//! The offsets in cursors, and a fuzz test of their parser.
 
 use net::rng::RngSource;
 use rand::RngExt as _;
@@ -14,19 +14,14 @@ fn token() -> IncarnationToken {
 }
 
 #[test]
-fn a_bound_cursor_applies_only_to_its_stream_and_offset() {
+fn the_offset_in_a_cursor_applies_only_to_its_stream() {
     let identity = Some(StreamIdentity::new(&name("a"), token()));
     let cursor = Cursor::new(12, identity, Offset(4096));
     // Nodes of all versions must compute this hash.
-    assert_eq!(cursor.to_string(), "122462087310482659104417");
-    assert_eq!(cursor.token_for(&name("a"), Offset(4096)), Some(token()));
-    assert_eq!(cursor.token_for(&name("a"), Offset(4097)), None);
-    assert_eq!(cursor.token_for(&name("b"), Offset(4096)), None);
-    assert_eq!(
-        Cursor::new(12, identity, Offset(0)).token_for(&name("a"), Offset(0)),
-        None
-    );
-    assert_eq!(Cursor::new(12, None, Offset(1)).token_for(&name("a"), Offset(1)), None);
+    assert_eq!(cursor.to_string(), "12000000000000000040962462087310482659104417");
+    assert_eq!(cursor.offset_in(&name("a")), Some((Offset(4096), token())));
+    assert_eq!(cursor.offset_in(&name("b")), None);
+    assert_eq!(Cursor::new(12, None, Offset(1)).offset_in(&name("a")), None);
 }
 
 #[test]
@@ -41,7 +36,6 @@ fn cursors_round_trip_and_mutated_ones_parse_consistently() {
             .parse()
             .expect("a token");
         let identity = rng.random_bool(0.8).then(|| StreamIdentity::new(&name("a"), token));
-        let identity = identity.map(|identity| identity.with_offset(rng.random()));
         let interval = rng.random::<u64>() >> rng.random_range(0..64);
         // With interval 0, a bound cursor has leading zeros, and could be a plain one.
         let cursor = Cursor::new(interval.max(1), identity, Offset(rng.random()));
