@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response};
 
-use crate::client::{Client, Cursor, error_code, is_true, not_done, request, text};
+use crate::client::{Client, Cursor, error_code, is_true, not_done, offset, request, text};
 use crate::history::{Answer, Ending, Op, Read, Refusal, Seen, Snapshot};
 use crate::record::{self, Content, Format, LEN_MIN, Parser, Tag};
 
@@ -140,7 +140,7 @@ fn path(stream: &str) -> String {
 }
 
 fn newest(response: &Response<Bytes>) -> Ending {
-    let Some(offset) = text(response.headers(), "Stream-Snapshot-Offset") else {
+    let Some(offset) = offset(response.headers(), "Stream-Snapshot-Offset") else {
         return Ending::malformed("no Stream-Snapshot-Offset header");
     };
     let (tags, garbage) = records(Format::Bytes, response.body());
@@ -174,7 +174,7 @@ enum BootstrapError {
 
 fn bootstrapped(stream: &str, response: &Response<Bytes>) -> Result<(Seen, KnownPrefix), BootstrapError> {
     let headers = response.headers();
-    let header = |name| text(headers, name).ok_or(BootstrapError::MissingHeader(name));
+    let header = |name| offset(headers, name).ok_or(BootstrapError::MissingHeader(name));
     let next = header("Stream-Next-Offset")?;
     let at = header("Stream-Snapshot-Offset")?;
     let parts = parts(headers, response.body()).ok_or(BootstrapError::MalformedBody)?;

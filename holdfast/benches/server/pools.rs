@@ -116,7 +116,7 @@ impl<'a> Worker<'a> {
         while began.elapsed() < span {
             let wake = self.claim().await.expect("a stream is ready");
             let link = &wake["streams"][0];
-            let from: u64 = text(&link["acked_offset"]).parse().expect("an offset");
+            let from: u64 = text(&link["acked_offset"])[..20].parse().expect("an offset");
             if let Some(job) = job {
                 self.call(
                     "GET",

@@ -39,7 +39,10 @@ const STREAMS: usize = 2000;
 fn send(server: &Server, method: &str, path: &str, body: &str) -> TcpStream {
     let mut connection = TcpStream::connect(&server.authority).unwrap();
     connection.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let headers = format!("Host: localhost\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    let headers = format!(
+        "Host: localhost\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: {}",
+        body.len()
+    );
     write!(connection, "{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}").unwrap();
     connection
 }
@@ -55,7 +58,14 @@ fn compile(folder: &Path) {
     fs::write(folder.join("stall.c"), LIBRARY).unwrap();
     let definition = format!("-DFOLDER=\"{}\"", folder.display());
     let arguments = ["-shared", "-fPIC", &definition, "-o", "stall.so", "stall.c"];
-    assert!(Command::new("cc").args(arguments).current_dir(folder).status().unwrap().success());
+    assert!(
+        Command::new("cc")
+            .args(arguments)
+            .current_dir(folder)
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 #[test]
@@ -65,7 +75,9 @@ fn reads_that_wait_for_the_index_delay_no_other_request() {
     compile(folder);
     let builder = Builder::new(BINARY, folder).env(harness::WORKERS_VARIABLE, "1");
     let builder = builder.env("LD_PRELOAD", folder.join("stall.so"));
-    let mut server = builder.settings("cluster.groups = 1\njournal.scrub_rate = '0B'").node("node");
+    let mut server = builder
+        .settings("cluster.groups = 1\njournal.scrub_rate = '0B'")
+        .node("node");
     server.start_ready().unwrap();
     let name = |number: usize| format!("cold/{number:0100}");
     for first in (0..STREAMS).step_by(1000) {
@@ -75,7 +87,11 @@ fn reads_that_wait_for_the_index_delay_no_other_request() {
     }
     server.stop().unwrap();
     server.start_ready().unwrap();
-    let warm = [("POST", "/v1/stream/warm/1"), ("GET", "/v1/stream/warm/1"), ("GET", "/healthz")];
+    let warm = [
+        ("POST", "/v1/stream/warm/1"),
+        ("GET", "/v1/stream/warm/1"),
+        ("GET", "/healthz"),
+    ];
     let use_warm = || {
         for (method, path) in warm {
             expect_success(send(&server, method, path, if method == "POST" { "1" } else { "" }));

@@ -114,6 +114,7 @@ impl Client {
                         up_to_date,
                         closed,
                     } => {
+                        let next = super::position(&next).to_owned();
                         for piece in data.drain(..) {
                             let (tags, garbage) = cursor.advance(format, &piece);
                             seen.bytes += format.stored_bytes(&piece);

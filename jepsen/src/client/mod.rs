@@ -22,7 +22,7 @@ mod own;
 mod response;
 pub mod sse;
 
-pub(crate) use response::{error_code, is_true, not_done, text};
+pub(crate) use response::{error_code, is_true, not_done, offset, position, text};
 
 /// The offset that means the beginning.
 pub const BEGINNING: &str = "-1";

@@ -14,6 +14,16 @@ pub(crate) fn text(headers: &HeaderMap, name: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
+/// An offset without the token of its incarnation. The checkers compare positions, and a position is valid as an offset.
+pub(crate) fn position(offset: &str) -> &str {
+    offset.split_once('~').map_or(offset, |(position, _)| position)
+}
+
+/// The [`position`] in a header.
+pub(crate) fn offset(headers: &HeaderMap, name: &str) -> Option<String> {
+    text(headers, name).map(|offset| position(&offset).to_owned())
+}
+
 fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
     text(headers, name).and_then(|value| value.parse().ok())
 }
@@ -30,7 +40,7 @@ pub(super) fn outcome(op: &Op, response: &Response<Bytes>) -> Ending {
 /// The outcome of a successful call; `None` if it failed, or the response is malformed.
 fn done(op: &Op, response: &Response<Bytes>) -> Option<Ending> {
     let headers = response.headers();
-    let (next, etag) = (text(headers, "Stream-Next-Offset"), text(headers, "ETag"));
+    let (next, etag) = (offset(headers, "Stream-Next-Offset"), text(headers, "ETag"));
     let answer = match (op, response.status().as_u16()) {
         (Op::Create(_) | Op::Fork(_), status @ (200 | 201)) => Answer::Created {
             new: status == 201,
@@ -52,7 +62,7 @@ fn done(op: &Op, response: &Response<Bytes>) -> Option<Ending> {
         (Op::Bucket(op), status) => Answer::Bucket(bucket_answer(op, status, response.body())?),
         (Op::Publish(_), 200 | 204) => Answer::Published,
         (Op::Trim { .. }, 204) => Answer::Trimmed {
-            earliest: text(headers, "Stream-Earliest-Offset")?,
+            earliest: offset(headers, "Stream-Earliest-Offset")?,
         },
         (Op::Head, 200 | 204) => Answer::Head {
             next: next?,
@@ -89,7 +99,7 @@ fn bucket_answer(op: &BucketOp, status: u16, body: &[u8]) -> Option<BucketAnswer
 /// The outcome of a successful read; moves the cursor behind what it returned.
 pub(super) fn records(stream: &str, response: &Response<Bytes>, cursor: &mut Cursor) -> Ending {
     let (headers, format) = (response.headers(), Format::of(stream));
-    let Some(next) = text(headers, "Stream-Next-Offset") else {
+    let Some(next) = offset(headers, "Stream-Next-Offset") else {
         return Ending::malformed("no Stream-Next-Offset header");
     };
     let closed = is_true(headers, "Stream-Closed");
@@ -152,7 +162,7 @@ pub(crate) fn not_done(op: &Op, response: &Response<Bytes>) -> Ending {
         404 => Refusal::NotFound,
         410 if code == "stream_gone" => Refusal::Buried,
         410 => Refusal::Gone {
-            earliest: text(headers, "Stream-Earliest-Offset"),
+            earliest: offset(headers, "Stream-Earliest-Offset"),
         },
         412 => Refusal::IfMatch,
         400 if code == "offset_beyond_tail" => Refusal::BeyondTail,
@@ -160,7 +170,7 @@ pub(crate) fn not_done(op: &Op, response: &Response<Bytes>) -> Ending {
         409 if matches!(op, Op::Create(_) | Op::Fork(_) | Op::Bucket(_)) => Refusal::Conflict,
         409 if matches!(op, Op::Publish(_) | Op::Trim { .. }) => other,
         409 if is_true(headers, "Stream-Closed") => Refusal::Closed {
-            next: text(headers, "Stream-Next-Offset"),
+            next: offset(headers, "Stream-Next-Offset"),
         },
         409 => match number(headers, "Producer-Expected-Seq").zip(number(headers, "Producer-Received-Seq")) {
             Some((expected, received)) => Refusal::Gap { expected, received },

@@ -41,8 +41,6 @@ pub(crate) struct Options {
     pub(crate) incarnation: Option<u64>,
     /// The token with which all offsets in the request are qualified.
     pub(crate) qualifier: Option<u64>,
-    /// `offsets=qualified`.
-    pub(crate) wants_qualified: bool,
     /// Selects `/v1/snapshot`, `/v1/bootstrap` and `/v1/retention` instead of the routes below a bucket.
     pub(crate) by_path: bool,
     /// `Stream-Mode: json`.

@@ -42,7 +42,10 @@ fn close_reason(call: &Call) -> Option<String> {
 impl Stream {
     /// Whether a condition names the stream as it is; `None` without a condition.
     fn is_at(&self, etag: Option<&String>, Exchange { name, known, .. }: Exchange<'_>) -> Option<bool> {
-        etag.map(|etag| etag == "*" || known.tagged(name, etag).iter().any(|tagged| tagged.is_tail_of(self)))
+        etag.map(|etag| match etag.trim_matches('"').parse::<u64>() {
+            Ok(offset) => offset == self.tail,
+            Err(_) => etag == "*" || known.tagged(name, etag).iter().any(|tagged| tagged.is_tail_of(self)),
+        })
     }
 
     fn fails_if_match(&self, exchange: Exchange<'_>) -> bool {
@@ -226,12 +229,13 @@ impl World {
         if let Action::Create(new) = &call.action {
             return self.create(new, exchange);
         }
+        let has_foreign_offset = self.rejects_offsets(name, call);
         let stream = match self.streams.get_mut(name) {
             None => return Expected::refused(404, "stream_not_found"),
             Some(stream) if stream.is_deleted => return Expected::refused(410, "stream_gone"),
             Some(stream) => stream,
         };
-        if stream.rejects(call.options.incarnation) || stream.rejects(call.options.qualifier) {
+        if stream.rejects(call.options.incarnation) || has_foreign_offset {
             return incarnation_mismatch(exchange);
         }
         match (call.options.operation, &call.action) {
@@ -323,13 +327,14 @@ impl World {
     fn begin_fork(&mut self, fork: &mut Stream, base: &Source, exchange: Exchange<'_>) -> Option<Expected> {
         let moment = exchange.moment;
         let refused = |status, code| Some(Expected::refused(status, code));
+        let has_foreign_offset = self.rejects_offsets(&base.stream, exchange.call);
         let Some(source) = self.streams.get_mut(&base.stream) else {
             return refused(404, "fork_source_not_found");
         };
         if source.is_deleted {
             return refused(409, "fork_source_gone");
         }
-        if source.rejects(exchange.call.options.qualifier) {
+        if has_foreign_offset {
             source.was_source = true;
             return Some(incarnation_mismatch(exchange));
         }
@@ -370,7 +375,7 @@ impl World {
             offset: Some(offset),
             ..base.clone()
         };
-        fork.base = Some((asked, source.id));
+        (fork.base, fork.inherited) = (Some((asked, source.id)), at);
         None
     }
 

@@ -9,7 +9,7 @@ use super::expected::{Expected, first};
 use super::stream::Stream;
 use super::{Exchange, Mismatch, World, source};
 use crate::history::Action;
-use crate::history::extensions::{Reply, Support};
+use crate::history::extensions::{Call, Operation, Reply, Support};
 
 pub(super) const MISMATCH: &str = "incarnation_mismatch";
 
@@ -33,7 +33,32 @@ impl Stream {
     }
 }
 
+/// The highest offset in a request.
+fn highest_offset(call: &Call) -> u64 {
+    let own = match (call.options.operation, &call.action) {
+        (Some(Operation::DeleteSnapshot { at }), _) => Some(at),
+        (_, Action::Publish { at, .. } | Action::Fetch { at } | Action::Trim { at }) => Some(*at),
+        (_, Action::Read { from, .. }) => from.parse().ok(),
+        (_, Action::Create(new)) => new.source.as_ref().and_then(|source| source.offset),
+        _ => None,
+    };
+    own.max(call.options.before).unwrap_or(0)
+}
+
 impl World {
+    /// Whether the offsets of a request are of another stream than this one. A fork accepts those of its sources, as far as it has
+    /// their data.
+    pub(super) fn rejects_offsets(&self, name: &str, call: &Call) -> bool {
+        let (mut stream, offset) = (self.streams.get(name), highest_offset(call));
+        while let Some(fork) = stream.filter(|stream| stream.rejects(call.options.qualifier)) {
+            let Some((source, _)) = fork.base.as_ref().filter(|_| offset <= fork.inherited) else {
+                return true;
+            };
+            stream = self.streams.get(&source.stream);
+        }
+        stream.is_none()
+    }
+
     /// Checks the token, the mode and the form of offsets in a response, after the request has been executed.
     pub(super) fn identify(&mut self, exchange: Exchange<'_>) -> Option<Mismatch> {
         let Exchange { name, call, known, .. } = exchange;
@@ -55,7 +80,6 @@ impl World {
             return Some(Mismatch::NewToken(token));
         }
         let current = *stream.token.get_or_insert(token);
-        let qualifier = call.options.wants_qualified.then_some(current);
         let has_mode = matches!(reply.status, 200 | 201)
             && match call.action {
                 Action::Create(_) | Action::Head => true,
@@ -65,8 +89,8 @@ impl World {
         first([
             (token != current, Mismatch::Token(Some(current))),
             (
-                details.qualifiers.iter().any(|it| *it != qualifier),
-                Mismatch::Qualifier(qualifier),
+                details.qualifiers.iter().any(|it| *it != Some(current)),
+                Mismatch::Qualifier(current),
             ),
             (
                 has_mode && details.json_mode != stream.json_mode,
@@ -91,6 +115,5 @@ fn requires_token(
     let is_upgraded = moment.is_stable && known.has_history(name, moment.span.began_ns);
     let has_offset = !reply.details.qualifiers.is_empty();
     call.options.support == Support::Confirmed
-        && (reply.code == MISMATCH
-            || (reply.status < 400 || has_offset) && (!call.writes() || is_upgraded || call.options.wants_qualified))
+        && (reply.code == MISMATCH || (reply.status < 400 || has_offset) && (!call.writes() || is_upgraded))
 }

@@ -21,8 +21,8 @@ pub(crate) enum Mismatch {
     NoToken,
     #[error("the token {0} is malformed, or belongs to another incarnation")]
     NewToken(u64),
-    #[error("expected the token of each offset to be {}", header(*.0))]
-    Qualifier(Option<u64>),
+    #[error("expected the token of each offset to be {0}")]
+    Qualifier(u64),
     #[error("expected JSON mode to be {0}")]
     JsonMode(bool),
     #[error("expected the envelope of the message at offset {0}")]

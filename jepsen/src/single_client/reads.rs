@@ -88,12 +88,19 @@ impl Stream {
             None if has_no_messages => return Expected::refused(400, "bad_query"),
             None => {}
         }
+        let is_selected = from == BEGINNING && (call.options.tail.is_some() || call.options.since_ms.is_some());
+        if from == BEGINNING
+            && !is_selected
+            && let Some(rejection) = self.lost_beginning(reply)
+        {
+            self.renew(moment.span);
+            return rejection;
+        }
         // Only a successful response shows its own tag, which is the one that `If-Match` must name.
         if call.if_match.as_ref().is_some_and(|etag| etag != "*") && call.if_match != reply.etag {
             return Expected::refused(412, "precondition_failed");
         }
         self.renew(moment.span);
-        let is_selected = from == BEGINNING && (call.options.tail.is_some() || call.options.since_ms.is_some());
         let starts = match is_selected {
             true => self.starts(end, options.0.filter(|_| !call.is_for_events()), exchange, times),
             false => vec![offset],

@@ -83,11 +83,19 @@ impl Stream {
     /// The rejection after retention has deleted the snapshot. It can be optional, because a cluster records only
     /// the snapshots that are published with log format 10, and the source of a fork may publish one at any time.
     fn lost_snapshot(&self, reply: &Reply) -> Option<Expected> {
+        self.lost_beginning(reply).filter(|_| self.snapshot.is_none())
+    }
+
+    /// The rejection of a read from the beginning, which would omit what a snapshot has replaced.
+    pub(super) fn lost_beginning(&self, reply: &Reply) -> Option<Expected> {
         let may_be_trimmed =
             self.earliest > 0 || self.may_begin_at.iter().any(|at| *at > 0) || self.keeps != Policy::default();
         let may_be_incomplete = self.had_snapshot || (self.base.is_some() && may_be_trimmed);
-        (self.snapshot.is_none() && (self.records_snapshot || may_be_incomplete && reply.status == 410))
-            .then(|| Expected::refused(410, "offset_trimmed"))
+        let is_incomplete = match self.snapshot {
+            Some(_) => self.earliest > 0,
+            None => self.records_snapshot || may_be_incomplete && reply.status == 410,
+        };
+        is_incomplete.then(|| Expected::refused(410, "offset_trimmed"))
     }
 
     /// The response to `offset=snapshot`; `None` if it reads from the beginning.

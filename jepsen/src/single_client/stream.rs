@@ -62,6 +62,8 @@ pub(crate) struct Stream {
     pub(super) keeps: Policy,
     /// For a fork: what it was made of, and the stream by its event.
     pub(super) base: Option<(Source, u32)>,
+    /// Where the data of its source ends.
+    pub(super) inherited: u64,
     /// Whether a fork was given a lifetime of its own.
     pub(super) has_own_lifetime: bool,
     /// It begins here, or later if it may have forgotten more.

@@ -74,8 +74,7 @@ impl Stream {
         times: &mut Times,
     ) -> Result<(), Mismatch> {
         let token = exchange.reply.and_then(|reply| reply.details.token);
-        let qualifier = token.filter(|_| exchange.call.options.wants_qualified);
-        let suffix = qualifier.map_or(String::new(), |token| format!("~{token}"));
+        let suffix = token.map_or(String::new(), |token| format!("~{token}"));
         let mut rest = body.strip_prefix(b"[").ok_or(Mismatch::Envelope(range.start))?;
         for Range { start, end } in self.records(range.start, range.end) {
             let fields = [

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::Subscribers;
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
-use crate::client::{error_code, is_true, request, text};
+use crate::client::{error_code, is_true, position, request, text};
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
@@ -341,11 +341,11 @@ pub(super) fn to_subscription(method: Method, id: &str, suffix: &str) -> Builder
 }
 
 fn next_offset(response: &Response<Bytes>) -> Option<u64> {
-    text(response.headers(), NEXT_OFFSET)?.parse().ok()
+    position(&text(response.headers(), NEXT_OFFSET)?).parse().ok()
 }
 
 pub(super) fn offset(value: &Value) -> Option<u64> {
-    value.as_str()?.parse().ok()
+    position(value.as_str()?).parse().ok()
 }
 
 pub(super) fn offset_text(offset: u64) -> String {

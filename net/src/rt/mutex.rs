@@ -40,7 +40,8 @@ impl<T: ?Sized> Mutex<T> {
     /// As [`Mutex::acquire`], with a label that tells a simulator what the lock is taken for.
     #[track_caller]
     pub fn acquire_as(&self, label: &'static str) -> MutexGuard<'_, T> {
-        self.lock_as(Some(label), std::sync::Mutex::lock).unwrap_or_else(PoisonError::into_inner)
+        self.lock_as(Some(label), std::sync::Mutex::lock)
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// As [`Mutex::acquire_as`], for a lock whose holder may be waiting for a disk: a long wait [stands aside](stand_aside). Not for
@@ -70,7 +71,11 @@ impl<T: ?Sized> Mutex<T> {
     }
 
     #[track_caller]
-    fn lock_as<'a>(&'a self, label: Option<&'static str>, lock: impl FnOnce(&'a std::sync::Mutex<T>) -> LockResult<std::sync::MutexGuard<'a, T>>) -> LockResult<MutexGuard<'a, T>> {
+    fn lock_as<'a>(
+        &'a self,
+        label: Option<&'static str>,
+        lock: impl FnOnce(&'a std::sync::Mutex<T>) -> LockResult<std::sync::MutexGuard<'a, T>>,
+    ) -> LockResult<MutexGuard<'a, T>> {
         let told = Told::of_this_thread();
         if let Some(engine) = &told.0 {
             engine.before_acquisition(engine::Acquisition {

@@ -10,8 +10,7 @@ use net::rt::{Instant, Quantum};
 use node_dataplane::service::{ReadError, ReadFailure, view::View};
 use node_model::ids::GroupId;
 use node_model::stream::{
-    IncarnationToken,
-    StreamName,
+    IncarnationToken, StreamName,
     subscription::{BATCH_MAX, Link, PageCursor, SnapshotEntry, Subscription, SubscriptionId, SubscriptionRefusal},
 };
 

@@ -140,7 +140,11 @@ impl Subscriptions {
     }
 
     /// A new subscription skips what forks inherit. One that exists keeps its setting, so that its creation can be repeated.
-    async fn skips_inherited_by_default(&self, id: &SubscriptionId, deadline: Instant) -> Result<bool, SubscriptionError> {
+    async fn skips_inherited_by_default(
+        &self,
+        id: &SubscriptionId,
+        deadline: Instant,
+    ) -> Result<bool, SubscriptionError> {
         if self.require("fork_start", LOG_FORMAT_ATTEMPTS).await.is_err() {
             return Ok(false);
         }

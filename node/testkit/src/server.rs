@@ -190,8 +190,29 @@ pub async fn read_until_silence(stream: &mut TcpStream, silence: Duration) -> St
 
 pub const TEXT: [(&str, &str); 1] = [("content-type", "text/plain")];
 
+/// The value of a header, or `""`. Of an offset it is the position: its token is checked here, and left out.
 pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
-    headers.get(name).map_or("", |value| value.to_str().expect("readable"))
+    let value = headers.get(name).map_or("", |value| value.to_str().expect("readable"));
+    if !name.to_ascii_lowercase().ends_with("-offset") || matches!(value, "" | "-1") {
+        return value;
+    }
+    let position = value.strip_suffix(&format!("~{}", header(headers, "stream-incarnation")));
+    position.unwrap_or_else(|| panic!("{name} does not name its incarnation: {headers:?}"))
+}
+
+/// A text without the tokens of its offsets, which a test of something else cannot predict.
+pub fn positions(text: impl AsRef<[u8]>) -> String {
+    let text = String::from_utf8_lossy(text.as_ref());
+    let mut parts = text.split('~');
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let digits = |text: &str| text.bytes().take_while(u8::is_ascii_digit).count();
+        match digits(part) == 16 && plain.ends_with(|last: char| last.is_ascii_digit()) {
+            true => plain.push_str(&part[16..]),
+            false => plain.extend(["~", part]),
+        }
+    }
+    plain
 }
 
 /// The code of an error, whose body must be JSON with a message.

@@ -43,7 +43,7 @@ async fn copy(server: &Server, from: &str, to: &str) {
         offset += data.len() as u64;
         let is_last = offset == state.tail_offset;
         let import = Import {
-records_end: false,
+            records_end: false,
             source: CopySource {
                 cluster: None,
                 incarnation: state.version.incarnation,

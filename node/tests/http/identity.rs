@@ -1,4 +1,4 @@
-//! Incarnation tokens in reads: the header, bound cursors, event ids and qualified offsets; and the headers of pages.
+//! Incarnation tokens in reads: the header, offsets and event ids; and the headers of pages.
 
 use bytes::Bytes;
 use http::Response;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     live::{Event, Events},
-    server::{Server, TEXT, code, header, with_config, with_server, within},
+    server::{Server, TEXT, code, header, positions, with_config, with_server, within},
     three_nodes::{end, three},
 };
 
@@ -19,6 +19,11 @@ fn offset(at: u64) -> String {
 
 fn of(response: &Response<Bytes>, name: &str) -> String {
     header(response.headers(), name).to_owned()
+}
+
+/// An offset with its token.
+fn whole(response: &Response<Bytes>, name: &str) -> String {
+    response.headers()[name].to_str().expect("text").to_owned()
 }
 
 async fn get(server: &Server, path: &str) -> Response<Bytes> {
@@ -114,73 +119,107 @@ fn the_header_is_checked_after_existence_and_before_offsets_and_tags() {
 }
 
 #[test]
-fn a_returned_cursor_detects_a_recreated_stream() {
+fn a_returned_offset_detects_a_recreated_stream() {
     with_server(async |server: &Server| {
         recreate(server, "old").await;
         let mut events = Events::open(server, "s?offset=-1&live=sse").await;
-        let (_, control) = events.data_and_control().await;
-        let cursors = [
-            of(&get(server, "s").await, "stream-cursor"),
-            of(&get(server, "s?offset=-1&live=long-poll").await, "stream-cursor"),
-            control["streamCursor"].as_str().expect("text").to_owned(),
+        events.data_and_control().await;
+        let offsets = [
+            whole(&get(server, "s").await, "stream-next-offset"),
+            whole(&get(server, "s?offset=-1&live=long-poll").await, "stream-next-offset"),
+            whole(&server.call("HEAD", "s", &[], b"").await, "stream-next-offset"),
+            whole(&server.append("s", b"er").await, "stream-next-offset"),
+            events.last_event_id,
         ];
-        for cursor in &cursors {
-            assert_eq!(get(server, &format!("s?offset=3&cursor={cursor}")).await.status(), 200);
+        for offset in &offsets {
+            assert_eq!(get(server, &format!("s?offset={offset}")).await.status(), 200);
         }
         let new = recreate(server, "the new one").await;
-        server.call("PUT", "other", &TEXT, b"another stream").await;
-        for cursor in &cursors {
+        for offset in &offsets {
             for live in ["", "&live=long-poll", "&live=sse"] {
-                assert_mismatch(&get(server, &format!("s?offset=3&cursor={cursor}{live}")).await, &new);
-            }
-            // An application may keep the cursor when it starts over, or use it for another stream.
-            for path in ["s?offset=-1", "s?offset=4", "s?offset=now", "other?offset=3"] {
-                assert_eq!(
-                    get(server, &format!("{path}&cursor={cursor}")).await.status(),
-                    200,
-                    "{path}"
-                );
+                assert_mismatch(&get(server, &format!("s?offset={offset}{live}")).await, &new);
             }
         }
+        assert_eq!(get(server, &format!("s?offset={}", offset(4))).await.body(), "new one");
     });
 }
 
 #[test]
-fn a_reader_at_offset_0_continues_in_the_next_incarnation() {
-    with_server(async |server: &Server| {
-        recreate(server, "").await;
-        let cursor = of(&get(server, "s").await, "stream-cursor");
-        assert!(cursor.len() > 22, "{cursor}");
-        recreate(server, "new").await;
-        assert_eq!(get(server, &format!("s?offset=0&cursor={cursor}")).await.body(), "new");
-    });
-}
-
-#[test]
-fn catch_up_cursors_are_equal_on_all_nodes_and_independent_of_time() {
+fn offsets_and_catch_up_cursors_are_equal_on_all_nodes() {
     within(async {
         let servers = three(|_| {}).await;
-        // A qualified write waits until the nodes have agreed on the log format.
-        let created = servers[0]
-            .call("PUT", "s?offsets=qualified", &TEXT, b"0123456789")
-            .await;
-        let token = of(&created, "stream-incarnation");
-        let mut cursors = Vec::new();
+        servers[0].call("PUT", "s", &TEXT, b"0123456789").await;
+        let mut seen = Vec::new();
         for server in &servers {
-            let first = of(&get(server, "s?max_bytes=4").await, "stream-cursor");
-            let second = of(
-                &get(server, &format!("s?offset=4&cursor={first}")).await,
-                "stream-cursor",
-            );
+            let first = get(server, "s?max_bytes=4").await;
             let kept = of(&get(server, "s?offset=4&cursor=77").await, "stream-cursor");
-            cursors.push([first, second, kept]);
+            assert_eq!([of(&first, "stream-cursor"), kept], ["1", "77"]);
+            seen.push(whole(&first, "stream-next-offset"));
         }
-        assert!(cursors.iter().all(|found| *found == cursors[0]), "{cursors:?}");
-        for (cursor, interval) in cursors[0].iter().zip(["1", "1", "77"]) {
-            assert_eq!(&cursor[..cursor.len() - 22], interval);
-            assert!(cursor.ends_with(&token), "{cursor}");
-        }
+        assert!(seen.iter().all(|offset| *offset == seen[0]), "{seen:?}");
         end(servers).await;
+    });
+}
+
+#[test]
+fn a_fork_accepts_the_offsets_of_its_sources_as_far_as_it_has_their_data() {
+    with_server(async |server: &Server| {
+        let fork = async |name: &str, source: &str, at: &str| {
+            let source = format!("/v1/stream/{source}");
+            let headers = [("stream-forked-from", source.as_str()), ("stream-fork-offset", at)];
+            server.call("PUT", name, &headers, b"").await
+        };
+        recreate(server, "ab").await;
+        let mut ends = Vec::new();
+        for text in [b"cd", b"ef", b"gh"] {
+            ends.push(whole(&server.append("s", text).await, "stream-next-offset"));
+        }
+        let child = of(&fork("child", "s", &ends[1]).await, "stream-incarnation");
+        server.append("child", b"XYZ").await;
+        assert_eq!(fork("grandchild", "child", &ends[0]).await.status(), 201);
+        server.append("grandchild", b"123").await;
+        // A source stays for its forks.
+        server.call("DELETE", "s", &[], b"").await;
+        for (stream, end, rest) in [("child", 0, "efXYZ"), ("child", 1, "XYZ"), ("grandchild", 0, "123")] {
+            assert_eq!(
+                get(server, &format!("{stream}?offset={}", ends[end])).await.body(),
+                rest
+            );
+        }
+        assert_mismatch(&get(server, &format!("child?offset={}", ends[2])).await, &child);
+        let beyond = get(server, &format!("grandchild?offset={}", ends[1])).await;
+        assert_eq!(code(&beyond), "incarnation_mismatch");
+        assert_eq!(code(&fork("late", "child", &ends[2]).await), "incarnation_mismatch");
+    });
+}
+
+#[test]
+fn an_append_can_require_the_offset_that_was_read() {
+    with_server(async |server: &Server| {
+        let append = async |condition: &str, key: &str| {
+            let producer = [("producer-id", key), ("producer-epoch", "0"), ("producer-seq", "0")];
+            let headers = [&[TEXT[0], ("if-match", condition)][..], &producer].concat();
+            server.call("POST", "s", &headers, b"+").await
+        };
+        let end = async || format!("\"{}\"", whole(&get(server, "s").await, "stream-next-offset"));
+        recreate(server, "").await;
+        assert_eq!(append("\"-1\"", "first").await.status(), 200);
+        assert_eq!(append("\"-1\"", "second").await.status(), 412);
+        server.append("s", &[b'x'; 5000]).await;
+        let read = end().await;
+        assert_eq!(append(&read, "a").await.status(), 200);
+        // A repetition succeeds, although the stream has grown by it.
+        assert_eq!(append(&read, "a").await.status(), 204);
+        assert_eq!(code(&append(&read, "b").await), "precondition_failed");
+
+        let compressed = server.call("GET", "s", &[("accept-encoding", "gzip")], b"").await;
+        assert!(of(&compressed, "etag").starts_with("W/"));
+        assert_eq!(append(&of(&compressed, "etag"), "b").await.status(), 200);
+
+        let read = end().await;
+        let new = recreate(server, &"y".repeat(5003)).await;
+        assert_mismatch(&append(&read, "c").await, &new);
+        assert_eq!(append(&format!("\"{}\"", offset(5003)), "c").await.status(), 200);
     });
 }
 
@@ -202,60 +241,28 @@ fn an_event_source_detects_a_recreated_stream() {
         let resumed = server.call("GET", "s?tail=9&live=sse", &headers, b"").await;
         let text = String::from_utf8_lossy(resumed.body());
         assert!(text.contains("event: data\ndata:!\nid: "), "{text}");
-        assert!(text.ends_with(&format!("\n\nid: {}~{old}\n\n", offset(6))), "{text}");
+        assert!(text.ends_with(&format!("\nid: {}~{old}\n\n", offset(6))), "{text}");
         let new = recreate(server, "the new one").await;
         assert_mismatch(&server.call("GET", "s?offset=-1&live=sse", &headers, b"").await, &new);
     });
 }
 
 #[test]
-fn cursors_and_events_have_no_token_if_disabled_or_before_the_upgrade() {
-    type Change = fn(&mut Config);
-    let table: [(Change, u16); 2] = [
-        (|config| config.http.identity_in_cursors = false, 204),
-        (|config| config.raft.log_format = 5, 503),
-    ];
-    for (change, qualified_status) in table {
-        with_config(change, async |server: &Server| {
-            let token = recreate(server, "text").await;
-            let catch_up = get(server, "s").await;
-            assert_eq!(of(&catch_up, "stream-incarnation"), token);
-            assert_eq!(of(&catch_up, "stream-cursor"), "");
-            let polled = get(server, "s?offset=-1&live=long-poll").await;
-            of(&polled, "stream-cursor").parse::<u64>().expect("a plain cursor");
-            let mut events = Events::open(server, "s?offset=-1&live=sse").await;
-            let (_, control) = events.data_and_control().await;
-            let cursor = control["streamCursor"].as_str().expect("text");
-            cursor.parse::<u64>().expect("a plain cursor");
-            assert_eq!(events.last_event_id, offset(4));
-            let appended = server.call("POST", "s?offsets=qualified", &TEXT, b"+").await;
-            assert_eq!(appended.status(), qualified_status);
-            let expected = if qualified_status == 204 { "text+" } else { "text" };
-            assert_eq!(server.read("s").await, expected);
-        });
-    }
-}
-
-#[test]
-fn qualified_offsets_are_returned_everywhere_and_accepted_back() {
+fn every_offset_in_a_response_names_the_incarnation() {
     with_server(async |server: &Server| {
-        let created = server.call("PUT", "chat/s?offsets=qualified", &JSON, b"[1,2]").await;
+        let created = server.call("PUT", "chat/s", &JSON, b"[1,2]").await;
         let token = of(&created, "stream-incarnation");
         let qualified = |at| format!("{}~{token}", offset(at));
-        assert_eq!(of(&created, "stream-next-offset"), qualified(4));
-        let invalid = server.call("POST", "chat/s?offsets=yes", &JSON, b"0").await;
-        assert_eq!(code(&invalid), "bad_query");
-        let appended = server.call("POST", "chat/s?offsets=qualified", &JSON, b"3").await;
-        assert_eq!(of(&appended, "stream-next-offset"), qualified(6));
-        let bootstrap = server
-            .call_at("GET", "/chat/s/bootstrap?offsets=qualified", &[], b"")
-            .await;
-        assert_eq!(of(&bootstrap, "stream-next-offset"), qualified(6));
-        assert!(!of(&bootstrap, "stream-snapshot-offset").contains('~'));
+        assert_eq!(whole(&created, "stream-next-offset"), qualified(4));
+        let appended = server.call("POST", "chat/s", &JSON, b"3").await;
+        assert_eq!(whole(&appended, "stream-next-offset"), qualified(6));
+        let bootstrap = server.call_at("GET", "/chat/s/bootstrap", &[], b"").await;
+        assert_eq!(whole(&bootstrap, "stream-next-offset"), qualified(6));
+        assert!(!whole(&bootstrap, "stream-snapshot-offset").contains('~'));
 
         let range = format!("chat/s?offset={}&before={}", qualified(2), qualified(4));
-        let page = get(server, &format!("{range}&offsets=qualified&envelope=true")).await;
-        let found = ["stream-earliest-offset", "stream-offset", "stream-next-offset"].map(|name| of(&page, name));
+        let page = get(server, &format!("{range}&envelope=true")).await;
+        let found = ["stream-earliest-offset", "stream-offset", "stream-next-offset"].map(|name| whole(&page, name));
         assert_eq!(found, [0, 2, 4].map(qualified));
         let messages: Value = serde_json::from_slice(page.body()).expect("JSON");
         assert_eq!(
@@ -263,20 +270,15 @@ fn qualified_offsets_are_returned_everywhere_and_accepted_back() {
             [&qualified(2), &qualified(4)]
         );
 
-        let beyond = get(server, "chat/s?offset=99&offsets=qualified").await;
+        let beyond = get(server, "chat/s?offset=99").await;
         let error: Value = serde_json::from_slice(beyond.body()).expect("JSON");
-        assert_eq!(of(&beyond, "stream-next-offset"), qualified(6));
+        assert_eq!(whole(&beyond, "stream-next-offset"), qualified(6));
         assert_eq!(error["error"]["tail"], qualified(6));
 
-        let mut events = Events::open(server, "chat/s?offset=4&live=sse&offsets=qualified").await;
-        assert_eq!(events.data_and_control().await.1["streamNextOffset"], qualified(6));
+        let mut events = Events::open(server, "chat/s?offset=4&live=sse").await;
+        events.data_and_control().await;
+        assert_eq!(events.last_event_id, qualified(6));
 
-        server
-            .call("PUT", "chat/fork", &[("stream-forked-from", "/v1/stream/chat/s")], b"")
-            .await;
-        let in_fork = get(server, &format!("chat/fork?offset={}", qualified(2))).await;
-        assert_eq!(code(&in_fork), "incarnation_mismatch");
-        server.call("DELETE", "chat/fork", &[], b"").await;
         let new = recreate(server, "the new one").await;
         for path in [
             format!("s?offset={}", qualified(2)),
@@ -290,26 +292,17 @@ fn qualified_offsets_are_returned_everywhere_and_accepted_back() {
 #[test]
 fn readers_with_different_options_do_not_share_events() {
     with_server(async |server: &Server| {
-        let token = of(&server.call("PUT", "s", &JSON, b"").await, "stream-incarnation");
+        server.call("PUT", "s", &JSON, b"").await;
         let mut readers = Vec::new();
-        for (envelope, offsets) in [false, true]
-            .into_iter()
-            .flat_map(|on| [(on, ""), (on, "&offsets=qualified")])
-        {
-            let path = format!("s?offset=now&live=sse&envelope={envelope}{offsets}");
-            let mut events = Events::open(server, &path).await;
+        for envelope in [false, true] {
+            let mut events = Events::open(server, &format!("s?offset=now&live=sse&envelope={envelope}")).await;
             events.control().await;
-            let suffix = if offsets.is_empty() {
-                String::new()
-            } else {
-                format!("~{token}")
-            };
-            readers.push((events, envelope, suffix));
+            readers.push((events, envelope));
         }
         server.call("POST", "s", &JSON, b"7").await;
-        for (mut events, envelope, suffix) in readers {
+        for (mut events, envelope) in readers {
             let (data, control) = events.data_and_control().await;
-            let [start, next] = [0, 2].map(|at| offset(at) + &suffix);
+            let [start, next] = [0, 2].map(offset);
             assert_eq!(control["streamNextOffset"], next);
             let data: Value = serde_json::from_str(&data).expect("JSON");
             let time = data[0]["time"].as_str();
@@ -350,7 +343,8 @@ fn events_with_envelopes_equal_the_catch_up_read() {
             }
         }
         assert_eq!(events.next().await, Event::End);
-        let all: Vec<Value> = serde_json::from_slice(get(server, "s?envelope=true").await.body()).expect("an array");
+        let all: Vec<Value> =
+            serde_json::from_str(&positions(get(server, "s?envelope=true").await.body())).expect("an array");
         assert_eq!(messages.len(), 3502);
         assert!(all.ends_with(&messages));
     });

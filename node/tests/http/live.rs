@@ -13,7 +13,7 @@ use node::config::Config;
 use serde_json::Value;
 
 use crate::{
-    server::{Server, TEXT, code, header, with_config, with_server, within},
+    server::{Server, TEXT, code, header, positions, with_config, with_server, within},
     three_nodes::{end, three},
 };
 
@@ -22,7 +22,7 @@ const LONG: Duration = Duration::from_secs(15);
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 const CLOSE: [(&str, &str); 2] = [("content-type", "text/plain"), ("stream-closed", "true")];
 
-/// The events of one connection.
+/// The events of one connection, with [`positions`] for their offsets.
 pub(crate) struct Events {
     answer: Response<Pieces>,
     unread: Vec<u8>,
@@ -68,16 +68,13 @@ impl Events {
 
     pub(crate) async fn next(&mut self) -> Event {
         loop {
-            if let Some(block) = self.take_block(|_| true) {
-                if is_id_only(&block) {
-                    self.last_event_id = block["id: ".len()..].to_owned();
-                    continue;
-                }
+            if let Some(block) = self.take_block() {
                 let (id, received) = parse_event(&block);
                 if received != Event::Beat {
-                    let extra = self.take_block(is_id_only);
-                    self.last_event_id = extra.map_or_else(|| id.clone(), |block| block["id: ".len()..].to_owned());
+                    self.last_event_id = id;
+                    assert!(self.last_event_id.contains('~'), "{block}");
                 }
+                let (id, received) = parse_event(&positions(&block));
                 self.id = id;
                 return received;
             }
@@ -88,14 +85,12 @@ impl Events {
         }
     }
 
-    /// Removes the next block of lines, if it is complete and `wanted`.
-    fn take_block(&mut self, wanted: fn(&str) -> bool) -> Option<String> {
+    /// Removes the next block of lines, if it is complete.
+    fn take_block(&mut self) -> Option<String> {
         let end = self.unread.windows(2).position(|two| two == b"\n\n")?;
         let block = String::from_utf8(self.unread[..end].to_vec()).expect("text");
-        wanted(&block).then(|| {
-            self.unread.drain(..end + 2);
-            block
-        })
+        self.unread.drain(..end + 2);
+        Some(block)
     }
 
     /// A data event and the control event that must follow it, both with the same id.
@@ -120,11 +115,6 @@ impl Events {
             other => panic!("{other:?}"),
         }
     }
-}
-
-/// Whether a block dispatches no event, and only sets `Last-Event-ID`.
-fn is_id_only(block: &str) -> bool {
-    block.starts_with("id: ") && !block.contains('\n')
 }
 
 /// Splits an event into its id and content.
@@ -548,7 +538,7 @@ fn live_readers_on_every_node_get_every_append() {
 fn all_events(answer: &Response<Bytes>) -> (String, Vec<String>) {
     let (mut gathered, mut ids) = (String::new(), Vec::new());
     let body = std::str::from_utf8(answer.body()).expect("text");
-    for event in body.split_terminator("\n\n").filter(|block| !is_id_only(block)) {
+    for event in body.split_terminator("\n\n") {
         let (id, received) = parse_event(event);
         match received {
             // Arrays are joined; text is concatenated.
@@ -582,15 +572,10 @@ fn an_event_source_resumes_after_its_last_event_id_and_stops_at_the_end() {
                     .expect("text")
                     .split_terminator("\n\n")
                 {
-                    let id = if is_id_only(event) {
-                        event["id: ".len()..].to_owned()
-                    } else {
-                        let (id, received) = parse_event(event);
-                        if let Event::Data(data) = received {
-                            before += data.len();
-                        }
-                        id
-                    };
+                    let (id, received) = parse_event(event);
+                    if let Event::Data(data) = received {
+                        before += data.len();
+                    }
                     let back = [("last-event-id", id.as_str())];
                     let rest = server.call("GET", "s?offset=-1&live=sse", &back, b"").await;
                     if before == all.len() {

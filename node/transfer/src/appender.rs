@@ -171,7 +171,7 @@ impl<'a> Appender<'a> {
             // A small stream thus gets its data, its producers and its close in one atomic write.
             let is_last = end == self.source.tail();
             let import = Import {
-records_end: false,
+                records_end: false,
                 source,
                 created_at_ms: self.created_ms,
                 offset: self.tail,

@@ -80,7 +80,6 @@ impl Client {
         let number = self.observations().next_number();
         let start = self.one_of(&[1, 777, 1 << 32, 1 << 52]);
         let import = Import {
-records_end: false,
             stream: format!("{BUCKET}/import-{number}"),
             epoch: self.epoch(),
             is_json: self.rng.random_bool(0.5),

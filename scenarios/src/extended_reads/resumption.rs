@@ -1,4 +1,4 @@
-//! `resumption-safety`: readers that resume at their offset, each with one of the four protections, while their stream is recreated.
+//! `resumption-safety`: readers that resume at their offset, each in one of four ways, while their stream is recreated.
 
 use http::StatusCode;
 use rand::RngExt;
@@ -14,14 +14,14 @@ enum Protection {
     Header,
     Cursor,
     LastEventId,
-    QualifiedOffset,
+    Offset,
 }
 
 const PROTECTIONS: [Protection; 4] = [
     Protection::Header,
-    Protection::Cursor,
     Protection::LastEventId,
-    Protection::QualifiedOffset,
+    Protection::Offset,
+    Protection::Cursor,
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,33 +52,28 @@ impl Reader {
         }
     }
 
-    fn call(&self, mode: Mode, more: &str, cursor_suffices: bool) -> Call {
+    fn call(&self, mode: Mode, more: &str) -> Call {
         let proof = |protection| self.proof.as_deref().filter(|_| self.protection == protection);
-        let offset = match (&self.progress, proof(Protection::QualifiedOffset)) {
+        let offset = match (&self.progress, proof(Protection::Offset)) {
             (_, Some(qualified)) => qualified.to_owned(),
             (Some((_, position)), _) if self.protection != Protection::LastEventId => format!("{:020}", position.next),
             _ => "-1".to_owned(),
-        };
-        let cursor = proof(Protection::Cursor).map_or(String::new(), |cursor| format!("&cursor={cursor}"));
-        let qualified = match self.protection {
-            Protection::QualifiedOffset => "&offsets=qualified",
-            _ => "",
         };
         let live = match mode {
             Mode::CatchUp => "",
             Mode::LongPoll => "&live=long-poll",
             Mode::Sse(_) => "&live=sse",
         };
-        let target = match proof(Protection::Cursor).filter(|_| cursor_suffices) {
+        let target = match proof(Protection::Cursor) {
             Some(cursor) => format!("{}?cursor={cursor}{live}{more}", self.stream),
-            None => format!("{}?offset={offset}{live}{cursor}{qualified}{more}", self.stream),
+            None => format!("{}?offset={offset}{live}{more}", self.stream),
         };
         Call::to(RESUMPTION, "GET", &target)
             .header_if("Stream-Incarnation", proof(Protection::Header))
             .header_if("Last-Event-ID", proof(Protection::LastEventId))
     }
 
-    /// Keeps the value that protects the next request. Before the upgrade, cursors and ids have no token.
+    /// Keeps the value that protects the next request.
     fn keep_proof(&mut self, cursor: Option<&str>, next_offset: Option<&str>, event_id: Option<&str>) {
         let Some((token, position)) = &self.progress else {
             return;
@@ -87,7 +82,7 @@ impl Reader {
             Protection::Header => Some(token.as_str()),
             Protection::Cursor => cursor,
             Protection::LastEventId => event_id,
-            Protection::QualifiedOffset => next_offset,
+            Protection::Offset => next_offset,
         };
         let protects = |proof: &&str| proof.ends_with(token.as_str()) && position.next > 0;
         self.proof = proof.filter(protects).map(str::to_owned);
@@ -95,12 +90,17 @@ impl Reader {
 }
 
 impl Client {
+    /// A cursor names an incarnation only if it has an offset.
+    fn protections(&self) -> &'static [Protection] {
+        &PROTECTIONS[..3 + usize::from(self.cluster.shape().config.http.offset_in_cursors)]
+    }
+
     /// One request of a reader, which is sometimes replaced by a new one.
     pub(super) async fn resume_any(&mut self, reader: &mut Option<Reader>) -> CheckResult {
         reader.take_if(|reader| reader.proof.is_none() || self.rng.random_bool(0.05));
         let reader = reader.get_or_insert_with(|| {
             let stream = self.one_of(&[RECREATED[0], RECREATED[1], RECREATED[0], RECREATED[1], JSON]);
-            Reader::new(stream, self.one_of(&PROTECTIONS))
+            Reader::new(stream, self.one_of(self.protections()))
         });
         let sse = Mode::Sse(self.rng.random_range(0..800));
         let mode = match reader.protection {
@@ -115,9 +115,7 @@ impl Client {
     pub(super) async fn check_every_protection(&mut self) -> CheckResult {
         let stream = self.one_of(&RECREATED);
         self.append_conclusively(stream).await?;
-        // The first reader finds out whether the cluster is upgraded.
-        let mut readers = PROTECTIONS.map(|protection| Reader::new(stream, protection));
-        readers.reverse();
+        let mut readers: Vec<_> = self.protections().iter().map(|it| Reader::new(stream, *it)).collect();
         for expected in [StatusCode::OK, StatusCode::OK, StatusCode::PRECONDITION_FAILED] {
             if expected != StatusCode::OK {
                 self.recreate(stream).await?;
@@ -140,8 +138,7 @@ impl Client {
 
     /// Sends the reader's next request, and returns the status of the response.
     async fn resume(&mut self, reader: &mut Reader, mode: Mode, more: &str) -> CheckResult<StatusCode> {
-        let cursor_suffices = self.cluster.shape().config.http.offset_in_cursors && self.rng.random_bool(0.7);
-        let (node, call) = (self.any_node(), reader.call(mode, more, cursor_suffices));
+        let (node, call) = (self.any_node(), reader.call(mode, more));
         if let Mode::Sse(span_ms) = mode {
             let mut events = self.open(node, call).await?;
             if self.is_resumed(reader, &events.head)? {

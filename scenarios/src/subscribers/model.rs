@@ -172,10 +172,15 @@ impl Link {
         }
     }
 
+    /// An offset as the server shows it.
+    pub(super) fn printed(&self, offset: u64) -> String {
+        format!("{}~{}", offset_text(offset), self.incarnation)
+    }
+
     /// The fields that every list of streams has.
     fn entry(&self, path: &str) -> Value {
         let link_type = if self.is_explicit { "explicit" } else { "glob" };
-        json!({ "path": path, "link_type": link_type, "acked_offset": offset_text(self.acked) })
+        json!({ "path": path, "link_type": link_type, "acked_offset": self.printed(self.acked) })
     }
 }
 
@@ -258,9 +263,8 @@ impl Model {
                 Wait::LongDelay | Wait::Parked => return Err(format!("{path} is delayed or parked")),
             }
             let mut entry = link.entry(path);
-            entry["tail_offset"] = offset_text(link.tail).into();
+            entry["tail_offset"] = link.printed(link.tail).into();
             entry["has_pending"] = link.is_pending().into();
-            entry["incarnation"] = link.incarnation.as_str().into();
             entry["attempt"] = (link.failures.own + 1).into();
             entry["closed"] = json!(link.has_pending_close.then_some(true));
             entries.push(entry);
@@ -577,6 +581,7 @@ impl Model {
             let mut entry = link.entry(path);
             if has_positions {
                 let has_close = link.is_closed && self.config["wake_on_close"] == true;
+                entry["acked_offset"] = offset_text(link.acked).into();
                 entry["incarnation"] = link.incarnation.as_str().into();
                 entry["close_acked"] = (has_close && !link.has_pending_close).into();
             }
@@ -594,7 +599,7 @@ impl Model {
     pub(super) fn status(&self) -> Value {
         let stream = |(path, link): (&String, &Link)| {
             json!({
-                "path": path, "acked_offset": offset_text(link.acked), "tail_offset": offset_text(link.tail),
+                "path": path, "acked_offset": link.printed(link.acked), "tail_offset": link.printed(link.tail),
                 "pending_bytes": link.tail - link.acked, "closed": link.has_pending_close.then_some(true),
                 "failed_attempts": link.failures.own, "parked": link.wait() == Wait::Parked,
                 "interruptions": link.has_failed().then_some(link.failures.interruptions),
@@ -651,7 +656,7 @@ mod tests {
     }
 
     fn wake(generation: u64, attempt: u64) -> Value {
-        let mut stream = json!({ "tail_offset": offset_text(4), "has_pending": true, "incarnation": "7" });
+        let mut stream = json!({ "tail_offset": Link::default().printed(4), "has_pending": true });
         merge(&mut stream, Link::default().entry("a"));
         stream["attempt"] = attempt.into();
         json!({

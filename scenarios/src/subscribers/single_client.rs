@@ -301,7 +301,7 @@ impl Round<'_, '_> {
     fn begin(&mut self, wake: &Value, claim: &Value) -> Step {
         // A wake omits the incarnation of a stream whose group does not respond.
         let mut streams = wake["streams"].as_array().into_iter().flatten();
-        self.needs_progress |= streams.any(|stream| stream["incarnation"].is_null());
+        self.needs_progress |= streams.any(|stream| stream["tail_offset"].as_str().is_none_or(|it| !it.contains('~')));
         let begun = self.model.begin(wake, claim);
         let not_before_ms = begun.map_err(|why| Stop::Mismatch(format!("the wake {wake} is wrong: {why}")))?;
         let cluster = self.client.cluster;
@@ -515,7 +515,7 @@ impl Round<'_, '_> {
                     return self.expect("POST", "/seek", &seek, invalid).await;
                 }
                 self.model.seek(path, offset, true);
-                let moved = json!({ "acked_offset": offset_text(offset), "tail_offset": offset_text(link.tail) });
+                let moved = json!({ "acked_offset": link.printed(offset), "tail_offset": link.printed(link.tail) });
                 ("POST", "/seek", seek, moved)
             }
             3 | 4 => {

@@ -101,8 +101,11 @@ impl<'a> Worker<'a> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let (mut acks, mut done) = (Vec::new(), Vec::new());
         for job in wake["streams"].as_array().into_iter().flatten() {
-            let (path, token) = (text(&job["path"]), text(&job["incarnation"]));
-            let [from, to] = ["acked_offset", "tail_offset"].map(|key| text(&job[key]).parse().unwrap_or(0));
+            let path = text(&job["path"]);
+            let [(from, _), (to, token)] = ["acked_offset", "tail_offset"].map(|key| {
+                let offset = job[key].as_str().and_then(|offset| offset.split_once('~'));
+                offset.map_or((0, ""), |(position, token)| (position.parse().unwrap_or(0), token))
+            });
             // A worker cannot read the jobs of a deleted incarnation, or trimmed ones.
             let state = client.state(&path).await;
             if let Some(state) = state.filter(|state| state.version.incarnation.to_string() == token) {

@@ -28,8 +28,7 @@ use std::{
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, ErrorKind, FlushOptions, LogLevel, ReadOptions, WriteBatch,
-    WriteOptions, properties,
+    BlockBasedOptions, Cache, DB, ErrorKind, FlushOptions, LogLevel, ReadOptions, WriteBatch, WriteOptions, properties,
 };
 use storage::{
     error::{is_disk_full, is_media_error, media_error},
@@ -40,7 +39,12 @@ pub use self::{
     files::has_index,
     salvage::{Tables, link_intact_tables},
 };
-use self::{reads::{cached_first, scan, within}, recent::Recent, replay::ReplayBuffer, view::SnapshotView};
+use self::{
+    reads::{cached_first, scan, within},
+    recent::Recent,
+    replay::ReplayBuffer,
+    view::SnapshotView,
+};
 
 /// A file is compacted at once if so many of [`TOMBSTONE_WINDOW`] consecutive entries are tombstones. Otherwise deleted rows would keep
 /// their space, and slow down scans, until unrelated writes cause a compaction.

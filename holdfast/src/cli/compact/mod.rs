@@ -79,7 +79,9 @@ pub(super) async fn compact(server: &Server, args: CompactArgs, io: &mut IoStrea
         return preview(server, action, None, io).await;
     }
     match compaction.run(io).await {
-        Ok(()) => compaction.report.print(&url, compaction.stream.token(), server.json, io),
+        Ok(()) => compaction
+            .report
+            .print(&url, compaction.stream.token(), server.json, io),
         Err(failure) => Err(compaction.report.explain(failure)),
     }
 }

@@ -39,7 +39,13 @@ impl Report {
         }
     }
 
-    pub(super) fn print(&self, url: &Uri, token: Option<IncarnationToken>, is_json: bool, io: &mut IoStreams) -> Result<(), Failure> {
+    pub(super) fn print(
+        &self,
+        url: &Uri,
+        token: Option<IncarnationToken>,
+        is_json: bool,
+        io: &mut IoStreams,
+    ) -> Result<(), Failure> {
         let (ended, summary) = self.summary();
         if is_json {
             let printed = |offset: Offset| PrintedOffset(node::stream::Offset(offset.0), token).to_string();
@@ -49,7 +55,7 @@ impl Report {
                 "events": self.published.map(|published| published.events),
                 "entities": self.published.map(|published| published.entities),
                 "snapshot_bytes": self.published.map(|published| published.bytes),
-                "snapshot_offset": self.offsets.snapshot.map(|offset| printed(offset)),
+                "snapshot_offset": self.offsets.snapshot.map(&printed),
                 "earliest_offset": printed(self.offsets.earliest),
             }));
         }

@@ -134,7 +134,11 @@ fn a_subscription_is_created_shown_listed_and_deleted() {
             ("show ü?#%", 1, "subscription not found"),
             ("work ü?#% -- true", 1, "subscription not found"),
             ("delete jobs/streams/other/a", 2, "one path segment"),
-            ("create jobs --start now --stream b --wake-stream w", 1, "different configuration"),
+            (
+                "create jobs --start now --stream b --wake-stream w",
+                1,
+                "different configuration",
+            ),
             (
                 "create b --start now --stream b --wake-stream w --lease 1h",
                 1,
@@ -142,7 +146,11 @@ fn a_subscription_is_created_shown_listed_and_deleted() {
             ),
             ("delete ü?#%", 0, "nothing changed"),
             ("create c --start now --stream c/* --wake-stream w", 0, "use --pattern"),
-            ("create b --start now --stream b --webhook nonsense", 1, "WEBHOOK_URL_REJECTED"),
+            (
+                "create b --start now --stream b --webhook nonsense",
+                1,
+                "WEBHOOK_URL_REJECTED",
+            ),
         ] {
             let finished = fixture.run(line).await;
             assert_eq!(finished.code, code, "{line}: {}", finished.err);

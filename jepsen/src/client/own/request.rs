@@ -100,7 +100,6 @@ pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>)
     add(&mut uri, "before", options.before.map(|at| offset(at, options)));
     add(&mut uri, "since", options.since_ms.map(rfc3339));
     add(&mut uri, "envelope", options.envelope.then_some("true"));
-    add(&mut uri, "offsets", options.wants_qualified.then_some("qualified"));
     match options.malformed.map(|what| malformed(what, form)) {
         Some((header, value)) if header.starts_with("Stream-") => request = request.header(header, value),
         Some((parameter, value)) => add(&mut uri, parameter, Some(value)),

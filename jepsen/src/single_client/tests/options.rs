@@ -223,7 +223,7 @@ fn envelopes(times: [Option<u64>; 3]) -> Reply {
     let envelope = |(at, time): (u64, Option<u64>)| {
         let time = time.map_or("null".into(), |s| format!("\"1970-01-01T00:00:{s:02}.000Z\""));
         let (offset, next, value) = (2 * at, 2 * at + 2, at + 1);
-        format!(r#"{{"offset":"{offset:020}","next":"{next:020}","time":{time},"value":{value}}}"#)
+        format!(r#"{{"offset":"{offset:020}~{TOKEN}","next":"{next:020}~{TOKEN}","time":{time},"value":{value}}}"#)
     };
     let all: Vec<String> = (0..).zip(times).map(envelope).collect();
     page(0, 6, &format!("[{}]", all.join(",")))
@@ -339,16 +339,10 @@ fn a_token_identifies_one_incarnation() {
 }
 
 #[test]
-fn offsets_are_qualified_on_request_only() {
-    for (wants_qualified, qualifier, is_valid) in [
-        (true, Some(TOKEN), true),
-        (true, Some(OTHER), false),
-        (true, None, false),
-        (false, Some(TOKEN), false),
-    ] {
+fn offsets_name_their_incarnation() {
+    for (qualifier, is_valid) in [(Some(TOKEN), true), (Some(OTHER), false), (None, false)] {
         let reply = changed(page(0, 6, "aabbcc"), |it| it.details.qualifiers = vec![qualifier]);
-        let call = with(read(), |it| it.wants_qualified = wants_qualified);
-        Play::of_text().accepts_if(call, reply, is_valid);
+        Play::of_text().accepts_if(Call::of(read()), reply, is_valid);
     }
 }
 

@@ -48,7 +48,6 @@ impl<'a> Chooser<'a> {
         // Only an existing stream proves that the bucket exists.
         call.options.in_bucket = self.stream().is_some() && self.task.one_in(6);
         call.options.by_path = !long_names::may_have_snapshots(self.name) || self.task.one_in(2);
-        call.options.wants_qualified = call.action != Action::Head && self.task.one_in(8);
         if self.task.one_in(30) {
             self.invalidate(call);
         } else if self.task.one_in(5) {
@@ -170,6 +169,11 @@ impl<'a> Chooser<'a> {
             && !self.task.one_in(30)
         {
             self.retype(write);
+        }
+        if call.if_match.is_some() && self.worlds.has_history(self.name) && self.task.one_in(2) {
+            let ends = self.stream().into_iter().flat_map(|stream| stream.appends.iter().rev());
+            let end = ends.map(|append| append.end).nth(self.task.one_in(3).into());
+            call.if_match = Some(format!("\"{:020}\"", end.unwrap_or(0)));
         }
         // An existing stream keeps its lifetime and retention.
         if call.if_match.is_none() && self.task.one_in(10) {
@@ -317,7 +321,5 @@ impl<'a> Chooser<'a> {
             _ => Some(Malformed::Incarnation),
         };
         options.malformed = malformed;
-        // It would be rejected with 503 until the upgrade is finished.
-        options.wants_qualified = false;
     }
 }

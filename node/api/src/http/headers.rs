@@ -7,7 +7,9 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use node_model::stream::{Offset, ReadPosition, CONTENT_TYPE_BYTES_MAX, CloseReason, Condition, IncarnationToken, PRODUCER_NUMBER_MAX};
+use node_model::stream::{
+    CONTENT_TYPE_BYTES_MAX, CloseReason, Condition, IncarnationToken, Offset, PRODUCER_NUMBER_MAX, ReadPosition,
+};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 
 use super::errors::{ApiError, ErrorCode};

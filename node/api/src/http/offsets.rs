@@ -50,11 +50,15 @@ pub(super) fn qualify_error(error: &mut ApiError) {
 }
 
 fn qualify_headers<'a>(headers: impl Iterator<Item = (&'a HeaderName, &'a mut HeaderValue)>) {
-    let (mut token, mut offsets) = (None, [const { None }; HEADERS.len()]);
+    let (mut token, mut offsets) = (None, HEADERS.map(|_| None));
     for (name, value) in headers {
         if name == STREAM_INCARNATION {
             token = Some(value);
-        } else if let Some(at) = HEADERS.iter().position(|it| it == name).filter(|_| value != NO_SNAPSHOT) {
+        } else if let Some(at) = HEADERS
+            .iter()
+            .position(|it| it == name)
+            .filter(|_| value != NO_SNAPSHOT)
+        {
             offsets[at] = Some(value);
         }
     }

@@ -299,7 +299,9 @@ pub(super) fn beginning_replaced(row: &StreamRow) -> ApiError {
     };
     let error = trimmed_with(row.earliest, message);
     match row.snapshot.as_ref().map(|newest| newest.offset) {
-        Some(offset) => error.with_field("snapshot", offset.to_string()).with_newest_snapshot(offset),
+        Some(offset) => error
+            .with_field("snapshot", offset.to_string())
+            .with_newest_snapshot(offset),
         None => error,
     }
 }

@@ -20,8 +20,8 @@ mod write;
 mod write_headers;
 
 use http::{HeaderValue, Method, Uri, request::Parts};
-use node_dataplane::service::{copy::PageRequest, listing::Listing};
 use node_dataplane::service::Expected;
+use node_dataplane::service::{copy::PageRequest, listing::Listing};
 use node_model::stream::{StreamName, subscription::SubscriptionId};
 use node_policy::config::Config;
 

@@ -75,7 +75,7 @@ impl Reader {
         for reading in &mut readings {
             reading.begin().await?;
         }
-        let snapshot_lost = self.has_incomplete_state(row.clone(), deadline).await?;
+        let snapshot_lost = row.snapshot.is_none() && self.lacks_beginning(&row, deadline).await?;
         let page = Page {
             stream: StreamState::of(stream, &row, view.restores(), snapshot_lost),
             offset: start.0,

@@ -281,7 +281,12 @@ impl Leaders {
 
 /// Watches the reachability of all groups, and the lag of this node's replicas, until it is dropped.
 pub(crate) async fn watch(leaders: Arc<Leaders>, waiters: Arc<Waiters>) {
-    join3(probe_groups(&leaders, &waiters), leaders.monitor_lag(), leaders.poll_peers()).await;
+    join3(
+        probe_groups(&leaders, &waiters),
+        leaders.monitor_lag(),
+        leaders.poll_peers(),
+    )
+    .await;
 }
 
 async fn probe_groups(leaders: &Leaders, waiters: &Waiters) {

@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use net::rt::Quantum;
-use node_model::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, SnapshotRef, StreamName, StreamRow};
+use node_model::stream::{IncarnationToken, Lifetime, Offset, ReadPlan, SnapshotRef, StreamRow};
 use node_raftstore::replication;
 
 pub use super::view::TimedRun;
@@ -55,7 +55,13 @@ const PROBE_BYTES: Quantum = Quantum::new(1..=4096);
 
 impl Reading {
     /// The bytes of a plan, fetched about `piece` bytes at once.
-    pub(super) fn of(chain: ForkChain, row: Arc<StreamRow>, plan: ReadPlan, piece: u64, token: IncarnationToken) -> Self {
+    pub(super) fn of(
+        chain: ForkChain,
+        row: Arc<StreamRow>,
+        plan: ReadPlan,
+        piece: u64,
+        token: IncarnationToken,
+    ) -> Self {
         debug_assert!(
             plan.incarnation == row.incarnation && plan.start <= plan.end && plan.end <= row.tail,
             "{plan:?} is outside of its stream at {:?}",

@@ -228,11 +228,7 @@ impl Reader {
                 let reading = self.plan_as(query, view, row, token).await?;
                 (row, start) = (Arc::new(reading.row().clone()), Some(reading.plan().start));
             }
-            Ok(Head {
-                row,
-                token,
-                start,
-            })
+            Ok(Head { row, token, start })
         })
         .await
     }

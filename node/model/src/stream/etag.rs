@@ -202,7 +202,12 @@ impl Condition {
     pub fn ends_at(position: &StreamPosition, tail: Offset) -> Self {
         let tag = |closed| Tag {
             weak: false,
-            etag: StreamPosition { tail, closed, ..*position }.etag(),
+            etag: StreamPosition {
+                tail,
+                closed,
+                ..*position
+            }
+            .etag(),
         };
         Self::Tags([false, true].map(tag).into())
     }

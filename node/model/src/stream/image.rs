@@ -9,6 +9,7 @@ use super::copy::Origin;
 use super::fork::{ForkIntent, Reference, Token};
 use super::history::History;
 use super::name::StreamName;
+use super::offset::Offset;
 use super::range_set::RangeSet;
 use super::row::{Lifecycle, ProducerState, StreamRow, TransientState};
 use super::snapshot::BlobRow;
@@ -146,7 +147,9 @@ impl ImageRow {
     fn extension(&self) -> Option<Extension> {
         match self {
             Self::Stream { row, .. } => match row.origin.as_deref().copied() {
-                Some(origin @ Origin { end: Some(end), .. }) => Some(Extension::CopyWithEnd(row.lifecycle, origin, end)),
+                Some(origin @ Origin { end: Some(end), .. }) => {
+                    Some(Extension::CopyWithEnd(row.lifecycle, origin, end))
+                }
                 Some(origin) => Some(Extension::Copy(row.lifecycle, origin)),
                 None => (row.lifecycle != Lifecycle::default()).then_some(Extension::Stream(row.lifecycle)),
             },
@@ -168,8 +171,13 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
     };
     if rows.iter().any(ImageRow::needs_endings) {
         let extensions = rows.iter().enumerate();
-        let extensions: Vec<_> = extensions.filter_map(|(at, row)| Some((at, row.extension()?))).collect();
-        let version = if extensions.iter().any(|(_, it)| matches!(it, Extension::CopyWithEnd(..))) {
+        let extensions: Vec<_> = extensions
+            .filter_map(|(at, row)| Some((at, row.extension()?)))
+            .collect();
+        let version = if extensions
+            .iter()
+            .any(|(_, it)| matches!(it, Extension::CopyWithEnd(..)))
+        {
             VERSION_COPIED_END
         } else if needs(super::LOG_FORMAT_ATTEMPTS) || rows.iter().any(ImageRow::needs_attempts) {
             VERSION_ATTEMPTS

@@ -105,7 +105,7 @@ pub use log_format::{
     LOG_FORMAT_SEQUENCED, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
 };
 pub use name::{BadName, StreamName, group_of};
-pub use offset::{BadOffset, Offset, ReadPosition, PrintedOffset, byte_offset};
+pub use offset::{BadOffset, Offset, PrintedOffset, ReadPosition, byte_offset};
 pub use outcome::{Field, LastAccepted, Outcome, Refusal};
 pub use plan::{ReadPlan, ReadRefusal, plan};
 pub use position::StreamPosition;

@@ -106,6 +106,7 @@ fn a_creation_that_is_overtaken_by_a_deletion_does_not_succeed() {
         let id = id("new");
         let new = NewSubscription {
             starts_paused: false,
+            has_default_fork_start: false,
             triggers: Default::default(),
             config: row.config,
             limits: Default::default(),

@@ -28,12 +28,7 @@ impl TestServer {
 fn a_command_that_deletes_changes_nothing_in_a_dry_run_or_if_it_is_declined() {
     with_server(async |server| {
         let event = r#"{"type":"t","key":"k","value":1,"headers":{"operation":"insert"}}"#;
-        for (name, body) in [
-            ("chat/new", event),
-            ("chat/other", "1"),
-            ("other", "2"),
-            ("extra", "3"),
-        ] {
+        for (name, body) in [("chat/new", event), ("chat/other", "1"), ("other", "2"), ("extra", "3")] {
             server.http(&format!("PUT {name} {JSON}"), body).await;
         }
         server.succeed("copy extra next/extra", b"").await;

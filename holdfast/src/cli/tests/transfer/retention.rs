@@ -25,7 +25,7 @@ impl TestServer {
         let mut finish = source.writer;
         finish.idle_timeout_seconds = 1.try_into().ok();
         let import = Import {
-records_end: false,
+            records_end: false,
             source: CopySource {
                 cluster: None,
                 incarnation: source.version.incarnation,

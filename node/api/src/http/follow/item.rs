@@ -7,7 +7,7 @@ use node_dataplane::service::{
     follow::{Gap, PlannedRead, Progress},
     read::Reading,
 };
-use node_model::stream::{PrintedOffset, CloseReason, IncarnationToken, Offset, ReadPlan, StreamName};
+use node_model::stream::{CloseReason, IncarnationToken, Offset, PrintedOffset, ReadPlan, StreamName};
 
 use crate::http::{
     json,

@@ -83,7 +83,12 @@ pub(super) async fn resolve_offset(cx: &Context, write: &mut Write) -> Result<()
 }
 
 /// The state of a stream, which must be as `expected`.
-pub(super) async fn look_up(cx: &Context, stream: &StreamName, expected: Expected, local: bool) -> Result<Head, ApiError> {
+pub(super) async fn look_up(
+    cx: &Context,
+    stream: &StreamName,
+    expected: Expected,
+    local: bool,
+) -> Result<Head, ApiError> {
     let query = Query {
         expected,
         ..Query::new(stream.clone(), ReadPosition::Start, local, cx.deadline())

@@ -5,9 +5,11 @@ use futures_util::{StreamExt, stream};
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 use node_dataplane::copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import};
-use node_dataplane::service::{Expected, Query, ReadFailure, claim_order, copy::PageRequest, log_format, read::Reading};
-use node_model::stream::{LOG_FORMAT_REWIND, 
-    Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
+use node_dataplane::service::{
+    Expected, Query, ReadFailure, claim_order, copy::PageRequest, log_format, read::Reading,
+};
+use node_model::stream::{
+    Command, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_REWIND, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
 };
 use node_policy::access::{Account, Grant, Quota, Right, Target};
 use serde_json::json;

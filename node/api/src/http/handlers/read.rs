@@ -5,9 +5,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use net::rt;
 use node_dataplane::service::{Expected, Query, ReadError, ReadFailure, Window, read::Reading, reader::Framing};
-use node_model::stream::{
-    Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow,
-};
+use node_model::stream::{Lifetime, Offset, ReadPlan, ReadPosition, Refusal, StreamName, StreamPosition, StreamRow};
 
 use super::context::Context;
 use crate::http::{

@@ -65,7 +65,10 @@ pub(super) async fn subscription(
         }
         SubscriptionRequest::Status { after } => {
             let status = subscriptions.status(id, after, cx.deadline()).await.map_err(failed)?;
-            return Ok(response::json(StatusCode::OK, &views::status(subscriptions, status).await));
+            return Ok(response::json(
+                StatusCode::OK,
+                &views::status(subscriptions, status).await,
+            ));
         }
         SubscriptionRequest::Link => {
             let (body, _held) = read_body(cx, head, body).await?;

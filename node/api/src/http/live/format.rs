@@ -1,6 +1,6 @@
 //! The options that determine the bytes of an event stream, and its control events.
 
-use node_model::stream::{PrintedOffset, CloseReason, Offset};
+use node_model::stream::{CloseReason, Offset, PrintedOffset};
 
 use super::event::{EventEncoding, end_event, put};
 use crate::http::{

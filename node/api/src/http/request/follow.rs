@@ -63,8 +63,9 @@ const HEADER_OVERHEAD: usize = 32;
 /// Parses the parameters that both methods have, except `offset`.
 fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
     if head.headers.contains_key(STREAM_INCARNATION) {
-        return Err(ErrorCode::BadHeader
-            .with_message("Stream-Incarnation does not apply to /v1/follow; its offsets and event ids name their incarnations"));
+        return Err(ErrorCode::BadHeader.with_message(
+            "Stream-Incarnation does not apply to /v1/follow; its offsets and event ids name their incarnations",
+        ));
     }
     let [tail, since, envelope, compact, errors] =
         query::parameters(&head.uri, ["tail", "since", "envelope", "compact", "errors"])?;

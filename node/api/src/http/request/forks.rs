@@ -1,6 +1,6 @@
 //! Parser of PUT with `Stream-Forked-From`.
 
-use http::{HeaderValue, Uri, header};
+use http::{HeaderValue, Uri};
 use node_dataplane::service::Expected;
 use node_model::stream::{ForkRequest, IncarnationToken, Lifetime, Offset, ReadPosition, Retention, StreamName};
 use node_policy::config;
@@ -8,7 +8,7 @@ use node_policy::config;
 use super::write_headers::closed;
 use crate::http::{
     errors::{ApiError, ErrorCode},
-    headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, Headers, if_match, content_type, plain_integer, single},
+    headers::{FORK_OFFSET, FORK_SUB_OFFSET, FORKED_FROM, Headers, content_type, if_match, plain_integer, single},
     lifetime,
     routes::{Route, route_with_roots, stream_at, stream_in},
 };

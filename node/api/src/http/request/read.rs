@@ -142,7 +142,9 @@ pub(super) fn read(
         Some("snapshot") => (ReadPosition::Start, None),
         Some(offset) => query::offset("offset", offset)?,
     };
-    let (read_from, token) = last_event.map_or((offset, offset_token), |(offset, token)| (ReadPosition::At(offset), token));
+    let (read_from, token) = last_event.map_or((offset, offset_token), |(offset, token)| {
+        (ReadPosition::At(offset), token)
+    });
     let mode = match query.live.as_deref() {
         None => None,
         Some(_) if from_snapshot => {
@@ -177,7 +179,9 @@ pub(super) fn read(
             since_ms: since_ms.filter(|_| selects_start),
             max_bytes: max_bytes.filter(|_| mode != Some(Mode::Sse)),
         },
-        expected: Expected::of(incarnation(headers)?).at(read_from, token).at(end, before_token),
+        expected: Expected::of(incarnation(headers)?)
+            .at(read_from, token)
+            .at(end, before_token),
         cursor,
         envelope: query::envelope(envelope.as_deref())?,
         state_offsets: match rewrite.as_deref() {

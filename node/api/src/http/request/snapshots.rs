@@ -1,13 +1,13 @@
 //! Parser of requests to resources of a stream: `/{bucket}/{stream}/snapshot[/{offset}]`, `…/retention/{offset}`, `…/bootstrap`, and
 //! their aliases `/v1/{snapshot,retention,bootstrap}/{path}[?offset=…]`.
 
-use http::{Method, header::IF_MATCH, request::Parts};
+use http::{Method, request::Parts};
 use node_dataplane::service::Expected;
 use node_model::stream::{Condition, IncarnationToken, Offset, ReadPosition};
 
 use crate::http::{
     errors::{ApiError, ErrorCode, not_allowed},
-    headers::{DEFAULT_CONTENT_TYPE, if_match, content_type, incarnation},
+    headers::{DEFAULT_CONTENT_TYPE, content_type, if_match, incarnation},
     query::Query,
     routes::{Resource, SubResource},
 };

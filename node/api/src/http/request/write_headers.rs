@@ -10,8 +10,8 @@ use crate::http::{
     errors::{ApiError, ErrorCode},
     headers::{
         DEFAULT_CONTENT_TYPE, FORKED_FROM, Headers, JSON_MODE, PRODUCER_EPOCH, PRODUCER_ID, PRODUCER_SEQ,
-        STREAM_CLOSED, STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition, if_match,
-        content_type, flag, integer, single, text,
+        STREAM_CLOSED, STREAM_CREATE, STREAM_INCARNATION, STREAM_MODE, STREAM_SEQ, STREAM_START_OFFSET, condition,
+        content_type, flag, if_match, integer, single, text,
     },
     lifetime,
 };

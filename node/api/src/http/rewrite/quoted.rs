@@ -5,9 +5,8 @@
 
 use std::{io::Write as _, ops::Range};
 
-use node_model::stream::{PrintedOffset, IncarnationToken, Offset};
+use node_model::stream::{IncarnationToken, Offset, PrintedOffset};
 use node_model::timestamp;
-
 
 /// Offsets with the same quotient by this differ only in [`OFFSET_LOW_DIGITS`].
 const OFFSET_BLOCK: u64 = 10_000;

@@ -10,12 +10,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Encodes stored bytes that begin at `from`, fetched in pieces of `piece_bytes`, in steps of `step_bytes`. Returns the steps.
-fn steps(
-    stored: &[u8],
-    from: u64,
-    runs: &[TimedRun],
-    (piece_bytes, step_bytes): (usize, usize),
-) -> Vec<Vec<u8>> {
+fn steps(stored: &[u8], from: u64, runs: &[TimedRun], (piece_bytes, step_bytes): (usize, usize)) -> Vec<Vec<u8>> {
     let times = |at: Offset| runs.iter().copied().filter(|run| run.end > at).take(2).collect();
     let (mut encoder, mut steps) = (Encoder::new(envelopes()), Vec::new());
     encoder.at = Offset(from);
@@ -64,7 +59,7 @@ fn an_envelope_has_offsets_and_time_around_the_stored_text() {
 
 #[test]
 fn encoding_stops_before_a_message_whose_time_is_missing() {
-    let mut encoder = Encoder::new(envelopes(None));
+    let mut encoder = Encoder::new(envelopes());
     encoder.piece = Bytes::from_static(b"1\n2\n");
     encoder.runs.push_back(TimedRun {
         end: Offset(2),
@@ -91,7 +86,7 @@ fn compact_envelopes_have_sizes_and_time_differences_for_any_pieces() {
         time_ms,
     });
     for piece_bytes in 1..=stored.len() {
-        let (mut encoder, mut out) = (Encoder::compact(envelopes(None)), Vec::new());
+        let (mut encoder, mut out) = (Encoder::compact(envelopes()), Vec::new());
         encoder.at = Offset(10);
         for piece in stored.chunks(piece_bytes) {
             encoder.piece = Bytes::copy_from_slice(piece);

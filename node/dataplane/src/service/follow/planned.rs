@@ -5,13 +5,7 @@ use std::sync::Arc;
 use net::rt::Instant;
 use node_model::stream::{IncarnationToken, Offset, ReadPlan, StreamName, StreamRow};
 
-use crate::service::{
-    error::ReadError,
-    fork_chain::ForkChain,
-    read::Reading,
-    reader::Reader,
-    view::View,
-};
+use crate::service::{error::ReadError, fork_chain::ForkChain, read::Reading, reader::Reader, view::View};
 
 /// The data of a stream from the position of its follower on; possibly none.
 pub struct PlannedRead {

@@ -42,10 +42,10 @@ impl Selected {
             let token = view.token(&stream, &row);
             (row, token)
         });
-        let (from, window, reported) = start.of(index, &stream, found.as_ref().map(|(_, token)| token));
+        let (from, window, reported) = start.of(index, &stream, found.as_ref().map(|(_, token)| *token));
         let is_finished = found
             .as_ref()
-            .is_some_and(|(row, token)| start.is_finished(&stream, row, token));
+            .is_some_and(|(row, token)| start.is_finished(&stream, row, *token));
         let reported = reported.or(is_finished.then_some(Progress::Closed));
         Self {
             stream,
@@ -58,7 +58,7 @@ impl Selected {
     }
 
     pub(super) fn token(&self) -> Option<IncarnationToken> {
-        self.found.as_ref().map(|(_, token)| token)
+        self.found.as_ref().map(|(_, token)| *token)
     }
 }
 
@@ -144,7 +144,7 @@ impl Resolver {
             row: Some(row.clone()),
             position: None,
         };
-        if expected.is_some_and(|expected| expected != token) {
+        if expected.is_some_and(|expected| expected != *token) {
             return Ok(beginning());
         }
         let query = Query {

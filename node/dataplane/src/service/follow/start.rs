@@ -159,8 +159,8 @@ impl Follower {
             .retain(|(_, name)| !unavailable.iter().any(|(stream, _)| Some(stream) == name.as_ref()));
         selected.retain(
             |Selected { stream, found, .. }| match (found, &mut follower.discovery) {
-                (Some((row, token)), Some(discovery)) if start.is_finished(stream, row, token) => {
-                    discovery.insert_finished(stream.name(), row.incarnation, token);
+                (Some((row, token)), Some(discovery)) if start.is_finished(stream, row, *token) => {
+                    discovery.insert_finished(stream.name(), row.incarnation, *token);
                     false
                 }
                 _ => true,

@@ -37,7 +37,9 @@ pub fn check_spelling(text: &str) -> Result<Option<String>, String> {
     }
     let advice = format!("{}. Write {spelling:?}", reasons.join("; "));
     if is_mistake {
-        return Err(format!("the pattern {text:?} cannot match: {advice}, or name the streams one by one"));
+        return Err(format!(
+            "the pattern {text:?} cannot match: {advice}, or name the streams one by one"
+        ));
     }
     Ok((!reasons.is_empty()).then(|| format!("the pattern {text:?} probably matches none of your streams: {advice}")))
 }

@@ -13,7 +13,7 @@ use crate::stream::copy::{
 /// An import of appends with their times.
 pub(super) fn import(offset: u64, appends: &[(&str, u64)]) -> Command {
     let import = Import {
-records_end: false,
+        records_end: false,
         source: CopySource {
             cluster: Some(1),
             incarnation: 2,

@@ -9,9 +9,7 @@ use node_model::stream::{IncarnationToken, PrintedOffset};
 use serde::Serializer as _;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
-use crate::http::{
-    response::Field, response_body::ResponseBody, restored_tags, written::Written,
-};
+use crate::http::{response::Field, response_body::ResponseBody, restored_tags, written::Written};
 
 /// The length of a line for a producer's append, approximately.
 const LINE_BYTES: usize = 288;

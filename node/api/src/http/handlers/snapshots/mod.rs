@@ -17,9 +17,11 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 use net::rt::Instant;
-use node_dataplane::service::read::Reading;
 use node_dataplane::service::Expected;
-use node_model::stream::{PrintedOffset, Command, Condition, Offset, Op, Refusal, SnapshotOp, StreamName, StreamPosition};
+use node_dataplane::service::read::Reading;
+use node_model::stream::{
+    Command, Condition, Offset, Op, PrintedOffset, Refusal, SnapshotOp, StreamName, StreamPosition,
+};
 
 use super::{
     conditions,
@@ -34,8 +36,7 @@ use crate::http::{
         NO_STORE, STREAM_EARLIEST_OFFSET, STREAM_INCARNATION, STREAM_NEXT_OFFSET, STREAM_OFFSET,
         STREAM_SNAPSHOT_OFFSET, STREAM_UP_TO_DATE, TRUE, closed_headers, condition, in_ascii, value,
     },
-    lifetime,
-    query, refusal,
+    lifetime, refusal,
     request::{ReadRequest, SnapshotRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
@@ -72,9 +73,7 @@ pub(super) async fn snapshots(
         }
         SnapshotRequest::Remove { offset } => remove(cx, &target, offset).await,
         SnapshotRequest::Trim { offset } => trim(cx, head, target, offset).await,
-        SnapshotRequest::Bootstrap { local } => {
-            memory::repeatable(cx, head, || bootstrap(cx, &target, local)).await
-        }
+        SnapshotRequest::Bootstrap { local } => memory::repeatable(cx, head, || bootstrap(cx, &target, local)).await,
     }
 }
 

@@ -4,10 +4,15 @@ use std::sync::Arc;
 
 use node_dataplane::service::{Expected, Query, read::Reading};
 use node_model::stream::{
-    IncarnationToken, LOG_FORMAT_HISTORY, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition, StreamRow,
+    IncarnationToken, LOG_FORMAT_HISTORY, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition,
+    StreamRow,
 };
 
-use super::super::{conditions::{look_up, require_upgrade}, context::Context, read::lacks_beginning};
+use super::super::{
+    conditions::{look_up, require_upgrade},
+    context::Context,
+    read::lacks_beginning,
+};
 use crate::http::{errors::ApiError, refusal, response};
 
 /// A stream, and the incarnation that the request expects.

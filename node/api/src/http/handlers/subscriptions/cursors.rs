@@ -93,7 +93,11 @@ pub(super) async fn target(cx: &Context, cursor: &Cursor, found: &Found) -> Resu
     let offset = cursor.offset(Some(found));
     let (earliest, tail) = (found.row.earliest, found.row.tail);
     let expected = Expected::default().at(cursor.position, cursor.incarnation);
-    let checked = cx.node.reader.check(expected, &found.row, found.token, cx.deadline()).await;
+    let checked = cx
+        .node
+        .reader
+        .check(expected, &found.row, found.token, cx.deadline())
+        .await;
     checked.map_err(|error| match error {
         ReadError::IncarnationMismatch { .. } => invalid("offset: it belongs to another incarnation of the stream"),
         error => refusal::read_failed(error),

@@ -59,11 +59,18 @@ pub(super) async fn status(subscriptions: &Subscriptions, status: Status) -> Val
     } = status;
     let now_ms = subscriptions.now_ms(&row.id);
     let config = configuration(&row);
-    let entries: Vec<_> = oldest.iter().chain(&deferred).cloned().map(SnapshotEntry::from).collect();
+    let entries: Vec<_> = oldest
+        .iter()
+        .chain(&deferred)
+        .cloned()
+        .map(SnapshotEntry::from)
+        .collect();
     let mut tokens = subscriptions.identify(&entries).await.into_iter();
     let mut streams = |links: &[Link]| {
         let identified = links.iter().zip(&mut tokens);
-        identified.map(|(link, token)| pending(link, token, now_ms)).collect::<Value>()
+        identified
+            .map(|(link, token)| pending(link, token, now_ms))
+            .collect::<Value>()
     };
     let details = json!({
         "description": row.config.description,

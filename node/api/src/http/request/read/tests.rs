@@ -189,21 +189,23 @@ fn an_invalid_parameter_is_named_in_the_error() {
 }
 
 #[test]
-fn all_tokens_of_a_request_must_agree() {
+fn every_token_of_a_request_is_kept_for_the_check() {
+    let tokens = |query: &str, headers: &[(&'static str, &[u8])]| {
+        let expected = parse(query, headers).expect("a request").expected;
+        let of_offsets = expected.offsets.into_iter().flatten().map(|(_, token)| token);
+        let mut all: Vec<_> = of_offsets.chain(expected.token).map(|it| it.to_string()).collect();
+        all.sort();
+        all
+    };
     let (one, other) = ("7310482659104417", "7310482659104418");
-    for (token, is_contradictory) in [(one, false), (other, true)] {
-        let id = format!("9~{token}");
-        let requests = [
-            parse(&format!("offset=5~{one}"), &[("stream-incarnation", token.as_bytes())]),
-            parse(&format!("offset=5~{one}&before=9~{token}"), &[]),
-            parse(&format!("offset=5~{one}&live=sse"), &[("last-event-id", id.as_bytes())]),
-        ];
-        for request in requests {
-            let expected = request.expect("a request").incarnation;
-            assert!(expected.token().is_some());
-            assert_eq!(expected.is_contradictory, is_contradictory);
-        }
-    }
+    let (query, id) = (format!("offset=5~{one}"), format!("9~{other}"));
+    assert_eq!(
+        tokens(&query, &[("stream-incarnation", other.as_bytes())]),
+        [one, other]
+    );
+    assert_eq!(tokens(&format!("{query}&before={id}"), &[]), [one, other]);
+    let resumed = tokens(&format!("{query}&live=sse"), &[("last-event-id", id.as_bytes())]);
+    assert_eq!(resumed, [one, other]);
     let invalid = parse("", &[("stream-incarnation", b"5")]);
     assert_eq!(invalid.expect_err("an error").code, "bad_header");
 }
@@ -232,7 +234,9 @@ fn a_mutated_event_id_is_rejected_or_means_what_it_says() {
                 let offset = Offset(digits.parse().unwrap_or(u64::MAX));
                 assert_eq!(request.read_from, ReadPosition::At(offset), "{text}");
                 assert_eq!(
-                    request.incarnation.token().map(|token| token.to_string()).as_deref(),
+                    request.expected.offsets[0]
+                        .map(|(_, token)| token.to_string())
+                        .as_deref(),
                     token
                 );
                 accepted += 1;
