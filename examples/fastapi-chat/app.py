@@ -44,7 +44,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
             concurrency=64,
             lease=5,
             max_attempts=10,
-            fork_start="fork_offset",
+            start="earliest",
         )
         shutdown = asyncio.Event()
         worker = asyncio.create_task(holdfast.work("chat", answer, concurrency=16, stop=shutdown))

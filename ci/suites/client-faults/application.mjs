@@ -2,6 +2,7 @@
 import { spawn } from "node:child_process";
 
 import { readLines } from "./lines.mjs";
+import { TRUST } from "./tls.mjs";
 
 const children = new Set();
 process.on("exit", () => children.forEach((kill) => kill()));
@@ -23,6 +24,9 @@ export const commandLauncher = (command, env) => (onLine, onExit) => {
   child.stdin.on("error", onExit);
   return { send: (line) => child.stdin.write(`${line}\n`), kill };
 };
+
+/** The launcher of a driver that can use a proxy with TLS. */
+export const secureLauncher = (command) => Object.assign(commandLauncher(command, { ...process.env, ...TRUST }), { isSecure: true });
 
 /** Thrown by a callback, to make it throw in the driver. Any other error fails the suite. */
 export class ScriptedError extends Error {}

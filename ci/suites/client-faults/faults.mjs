@@ -49,6 +49,8 @@ const FAULTS = {
   "lost-responses": (run) => proxyFault(run, "lost-responses", 20),
   "error-pages": (run) => proxyFault(run, "error-pages", 20),
   buffering: (run) => proxyFault(run, "buffering", 1, (subject) => subject.progress?.()),
+  goaway: (run) => proxyFault(run, "goaway", 3, (subject) => subject.progress?.()),
+  "silent-connections": (run) => proxyFault(run, "silent-connections", 3),
   "application-restart": ({ subjects }) => each(subjects, "restart"),
   "expired-tokens": ({ subjects }) => each(subjects, "withholdTokens", TOKEN_MS + 500),
 };

@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 
-import { commandLauncher, startProcess } from "./application.mjs";
+import { secureLauncher, startProcess } from "./application.mjs";
 import { AUTHORIZATION, startCluster } from "./cluster.mjs";
 import { each, NODE_FAULTS, scheduleOf } from "./faults.mjs";
 import { generate, parseSeeds } from "./programs/generator.mjs";
@@ -56,8 +56,8 @@ process.on("uncaughtException", (error) => {
   process.exit(1);
 });
 
-async function surroundings(name, headers) {
-  const proxy = await FaultProxy.start(cluster.urls, seeded(seed, `proxy of ${name}`), { headers });
+async function surroundings(name, settings) {
+  const proxy = await FaultProxy.start(cluster.urls, seeded(seed, `proxy of ${name}`), settings);
   return { name, cluster, proxy, random: seeded(seed, name) };
 }
 
@@ -70,7 +70,7 @@ async function injectFaults(random) {
 }
 
 async function runCommand(command, random) {
-  subjects.push(await surroundings("command", { authorization: AUTHORIZATION }));
+  subjects.push(await surroundings("command", { headers: { authorization: AUTHORIZATION } }));
   const env = { ...process.env, TEST_SERVER_URLS: subjects[0].proxy.urls.join(" ") };
   const { child } = startProcess(command, { env, stdio: "inherit" });
   // The pauses let a command finish on a slow machine.
@@ -84,7 +84,7 @@ const runtime = async (name) => (await import("./javascript/runtimes.mjs")).RUNT
 
 async function* drivers() {
   for (const name of names) if (name !== "readme" && name !== "programs") yield [name, await runtime(name)];
-  for (const [index, command] of commands.entries()) yield [`driver${index + 1}`, commandLauncher(command)];
+  for (const [index, command] of commands.entries()) yield [`driver${index + 1}`, secureLauncher(command)];
 }
 
 function conclude(violations) {
@@ -115,10 +115,12 @@ async function runPrograms(random) {
 }
 
 async function runSubjects(random) {
-  for await (const [name, launcher] of drivers()) subjects.push(new Workload({ ...(await surroundings(name)), launcher }));
+  for await (const [name, launcher] of drivers()) {
+    subjects.push(new Workload({ ...(await surroundings(name, { isSecure: launcher.isSecure })), launcher }));
+  }
   if (names.includes("readme")) {
     const { Readmes } = await import("./javascript/readmes.mjs");
-    subjects.push(new Readmes({ ...(await surroundings("readme", { authorization: AUTHORIZATION })), root }));
+    subjects.push(new Readmes({ ...(await surroundings("readme", { headers: { authorization: AUTHORIZATION } })), root }));
   }
   if (names.includes("programs")) await startSweep("node", await runtime("node"));
   await within("the drivers to start", each(subjects, "start"));

@@ -1,5 +1,5 @@
 // node recreated.mjs PYTHON: a stream is deleted and recreated between two requests of an unmodified official client. The client must
-// fail with 412. Without http.identity_in_cursors it must skip the beginning of the new stream, which shows that the check can fail.
+// fail with 412. With the positions of its offsets alone it must skip the beginning of the new stream, which shows that the check can fail.
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { fileURLToPath } from "node:url"
@@ -31,7 +31,7 @@ async function typescript(url, live, recreateAt) {
       await fetch(url, { method: "DELETE" })
       await fetch(url, { method: "PUT", headers, body: `[7,8,${LAST}]` })
     }
-    return fetch(...request)
+    return fetch(url.includes("/plain-") ? String(request[0]).replace(/(~|%7E)\d+/, "") : request[0], request[1])
   }
   const response = await stream({ url, offset: "-1", live, fetch: intercept })
   try {
@@ -56,24 +56,23 @@ async function inPython(url, live, recreateAt) {
   return JSON.parse(stdout)
 }
 
-/** @param {boolean} isProtected */
-async function check(isProtected) {
-  const settings = { "http.identity_in_cursors": isProtected, "http.sse_lifetime": "1s" }
-  const server = await Server.create(isProtected ? "protected" : "unprotected", settings)
-  await server.start()
-  await server.ready()
-  const cases = Object.entries({ typescript, python: inPython }).flatMap(([name, read]) =>
-    ["long-poll", "sse"].flatMap((live) => (isProtected ? [2, 3] : [3]).map((recreateAt) => ({ name, read, live, recreateAt }))))
-  await Promise.all(cases.map(async ({ name, read, live, recreateAt }) => {
-    const url = `${server.url}/v1/stream/${name}-${live}-${recreateAt}`
-    assert.equal((await fetch(url, { method: "PUT", headers })).status, 201)
-    const expected = isProtected ? { messages: [1, 2].slice(0, recreateAt - 1), status: 412 } : { messages: [1, 2, LAST] }
-    const found = await read(url, live, recreateAt)
-    assert.deepEqual(found, expected, `${url}: ${JSON.stringify(found)}`)
-  }))
-  await server.stop()
+const server = await Server.create("recreated", { "http.sse_lifetime": "1s" })
+await server.start()
+await server.ready()
+
+/** @type {(name: string, read: typeof typescript, live: string, recreateAt: number, expected: Result) => Promise<void>} */
+async function check(name, read, live, recreateAt, expected) {
+  const url = `${server.url}/v1/stream/${name}-${live}-${recreateAt}`
+  assert.equal((await fetch(url, { method: "PUT", headers })).status, 201)
+  const found = await read(url, live, recreateAt)
+  assert.deepEqual(found, expected, `${url}: ${JSON.stringify(found)}`)
 }
 
 setTimeout(() => assert.fail("a client neither failed nor finished"), 90_000).unref()
-await Promise.all([check(true), check(false)])
+await Promise.all(["long-poll", "sse"].flatMap((live) => [
+  ...Object.entries({ typescript, python: inPython }).flatMap(([name, read]) =>
+    [2, 3].map((at) => check(name, read, live, at, { messages: [1, 2].slice(0, at - 1), status: 412 }))),
+  check("plain", typescript, live, 3, { messages: [1, 2, LAST] }),
+]))
+await server.stop()
 console.log("recreated: the TypeScript and Python clients fail with 412, in long-poll and SSE mode")

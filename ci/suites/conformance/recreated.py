@@ -24,15 +24,15 @@ def intercept(_request: object) -> None:
 
 def follow(messages: list[int]) -> None:
     client = httpx.Client(trust_env=False, timeout=60, event_hooks={"request": [intercept]})
-    offset, cursor = "-1", None
+    offset = "-1"
     # This client does not reconnect when an SSE response ends.
     while True:
-        with stream(url, offset=offset, cursor=cursor, live=live, client=client) as response:
+        with stream(url, offset=offset, live=live, client=client) as response:
             for message in response.iter_json():
                 messages.append(message)
                 if message == LAST:
                     return
-            offset, cursor = response.offset, response.cursor
+            offset = response.offset
 
 
 received: list[int] = []

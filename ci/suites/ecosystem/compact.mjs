@@ -144,7 +144,7 @@ async function checkWorker() {
   const generator = new Generator(firstSeed);
   const [name, twin, wake] = [`${bucket}/worked/a b`, `${bucket}/worked-twin`, `${bucket}/wake`];
   await Promise.all([name, twin, wake].map(create));
-  await holdfast("subscription", "create", bucket, "--pattern", `${bucket}/worked/*`, "--wake-stream", wake);
+  await holdfast("subscription", "create", bucket, "--pattern", `${bucket}/worked/*`, "--wake-stream", wake, "--start", "now");
   const command = ["sh", "-c", '"$0" stream compact --trim -- "$SUBSCRIPTION_STREAM"', binary];
   const work = () => holdfast("subscription", "work", bucket, "--until-idle", "--", ...command);
   const write = async (appends) => {

@@ -71,7 +71,7 @@ export async function responses({ node, guide, open, shows }) {
       const source = new EventSource(url);
       source.addEventListener("data", ({ data }) => direct.append(data));
       source.onerror = () => source.readyState === EventSource.CLOSED && direct.append(", closed");
-    }, `${node.url}/v1/stream/answers/retried?${access}offset=-1&live=sse&offsets=qualified`);
+    }, `${node.url}/v1/stream/answers/retried?${access}offset=-1&live=sse`);
     await shows(page, "#direct", /^Partial$/, TIMEOUT_S);
     provider.emit("failure");
     await shows(page, "#state", /^complete$/, TIMEOUT_S);

@@ -45,7 +45,7 @@ export async function chatWorkers({ folder, env: inherited }) {
   /** Waits until every question has an answer, checks that none has two, and returns the answers. */
   async function answered(node, count, name = "ann") {
     const room = await until(async () => {
-      const response = await fetch(`${node.url}/v1/stream/support/${name}?envelope=true&offsets=qualified`);
+      const response = await fetch(`${node.url}/v1/stream/support/${name}?envelope=true`);
       const room = response.ok ? await response.json() : [];
       return room.filter(({ value }) => value.to).length >= count && room;
     }, TIMEOUT_S).catch(() => assert.fail(`fewer than ${count} answers:\n${workers.map((worker) => worker.output).join("")}`));

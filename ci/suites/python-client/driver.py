@@ -190,6 +190,7 @@ class Command:
             self.client.subscription(fields["subscription"]).create,
             pattern=fields["pattern"],
             wake_stream=fields["wakeStream"],
+            start="now",
             lease=fields["leaseMs"] / 1000,
             concurrency=fields["concurrency"],
             max_attempts=fields["maxAttempts"],

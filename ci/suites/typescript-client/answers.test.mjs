@@ -144,7 +144,7 @@ describe("answers", TOGETHER, patient(() => {
         await deliver();
         response.end(JSON.stringify(await deliver()));
       });
-      await holdfast.subscription("repeated").create({ pattern: "repeated/*", webhook: { url } });
+      await holdfast.subscription("repeated").create({ start: "now", pattern: "repeated/*", webhook: { url } });
       await create("repeated/1", ["question"]);
       assert.deepEqual(await ending("answers/repeated"), ["whole", "complete"]);
       assert.match(errors[1].message, /^stream_exists: .* same wake/);
@@ -313,7 +313,7 @@ describe("answers", TOGETHER, patient(() => {
 
     it("does not repeat the jobs that a fork inherits", async (test) => {
       await create("helpers/jobs", ["inherited"]);
-      await holdfast.subscription("branches").create({ pattern: "branches/*", wake_stream: "wake/branches", fork_start: "fork_offset" });
+      await holdfast.subscription("branches").create({ pattern: "branches/*", wake_stream: "wake/branches", start: "now" });
       await holdfast.fork("helpers/jobs", "branches/1");
       await holdfast.stream("branches/1").append('"own"');
       const handled = gate();

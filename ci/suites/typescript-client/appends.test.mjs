@@ -138,3 +138,23 @@ describe("concurrent appends of a handle", TOGETHER, () => {
     assert.deepEqual(await outcomes(["1", "2"].map((text) => stream.append(text))), [507, 507]);
   });
 });
+
+describe("a handle", TOGETHER, () => {
+  it("appends only at the offset that was read", async () => {
+    const stream = await holdfast.stream("appends/conditional").create();
+    await stream.append(JSON.stringify("x".repeat(5000)), { ifOffset: "-1" });
+    const [{ next }] = await holdfast.read("appends/conditional");
+    const racing = await outcomes([1, 2].map((value) => stream.append(`${value}`, { ifOffset: next, key: `${value}` })));
+    assert.deepEqual(racing.toSorted(), [412, "stored"]);
+    const winner = racing.indexOf("stored") + 1;
+    await stream.append(`${winner}`, { ifOffset: next, key: `${winner}` });
+    const rejected = [{ ifOffset: next }, { ifOffset: "-1" }, { ifOffset: undefined }].map((options) => stream.append("3", options));
+    assert.deepEqual(await outcomes(rejected), [412, 412, "TypeError"]);
+    assert.deepEqual((await read("appends/conditional")).slice(1), [winner]);
+  });
+
+  it("appends with the content type that it has created", async () => {
+    await (await holdfast.stream("appends/typed").create({ contentType: "text/plain" })).append("text");
+    assert.equal((await holdfast.read("appends/typed"))[0].value, "text");
+  });
+});

@@ -463,9 +463,9 @@ describe("chats", TOGETHER, patient(() => {
   });
 
   it("keeps the tuning of an existing subscription, and names a setting that does not fit", async (test) => {
-    const config = { pattern: "tuned/*", wake_stream: "wake/own", lease_ttl_ms: 60_000 };
-    await holdfast.subscription("tuned").create({ ...config, fork_start: "fork_offset" });
-    await holdfast.subscription("forking").create(config);
+    const config = { pattern: "tuned/*", wake_stream: "wake/own", start: "now", lease_ttl_ms: 60_000 };
+    await holdfast.subscription("tuned").create(config);
+    await holdfast.subscription("forking").create({ ...config, fork_start: "earliest" });
     const conflict = (message) => ({ code: "SUBSCRIPTION_ALREADY_EXISTS", message });
     await assert.rejects(holdfast.answer("tuned/*/*", echo), conflict(/has pattern "tuned\/\*" instead of "tuned\/\*\/\*"/));
     await assert.rejects(holdfast.answer("tuned/*", echo, { subscription: "forking" }), conflict(/has fork_start "earliest"/));

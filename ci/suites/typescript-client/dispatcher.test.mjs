@@ -1,4 +1,4 @@
-// In Node.js, writes bypass `fetch` after the first. Nothing but their cost may differ.
+// In Node.js, writes bypass `fetch`. Nothing but their cost may differ.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { text } from "node:stream/consumers";
@@ -91,7 +91,7 @@ describe("a write that bypasses fetch", TOGETHER, () => {
     const describeError = ({ code, status, message, cause, headers }) =>
       [code, status, message.replaceAll(server.url, ""), cause?.message, cause?.cause?.code, headers.via];
     const [{ method, url, headers, body, isDirect }] = server.requests;
-    const names = ["authorization", "user-agent", "accept", "content-type", "content-length", "producer-seq", "stream-incarnation"];
+    const names = ["authorization", "accept", "content-type", "content-length", "producer-seq", "stream-incarnation"];
     // Producer ids are random, also in their length.
     const sent = Object.fromEntries(names.map((name) => [name, name === "content-length" ? Buffer.byteLength(body) - headers[name] : headers[name]]));
     return {
@@ -160,11 +160,10 @@ describe("a write that bypasses fetch", TOGETHER, () => {
   });
 
   /** Appends three times in a process of its own, which must exit by itself. Returns its output, and how the appends arrived. */
-  async function runProcess(test, { before = "", between = "" }) {
+  async function runProcess(test, between) {
     const { url, requests } = await startServer(test);
     const program = `
       let seen = 0;
-      ${before};
       const { Holdfast } = await import("${import.meta.resolve("@holdfast/client")}");
       const writer = new Holdfast({ urls: "${url}" }).writer("a/1", { create: true });
       await writer.append(1);
@@ -176,17 +175,10 @@ describe("a write that bypasses fetch", TOGETHER, () => {
     return [Number(stdout), requests.filter(({ body }) => body).map(({ isDirect }) => isDirect)];
   }
 
-  it("does not happen while the global fetch is replaced", async (test) => {
-    const replace = "globalThis.fetch = new Proxy(fetch, { apply: (real, _, request) => (seen += !!request[1].body, real(...request)) })";
-    assert.deepEqual(await runProcess(test, { before: replace }), [3, [false, false, false]]);
-    assert.deepEqual(await runProcess(test, { between: replace }), [1, [true, true, false]]);
-  });
-
   it("uses the current global dispatcher", async (test) => {
-    const between = `for (const key of [1, 2].map((version) => Symbol.for("undici.globalDispatcher." + version))) {
-      const real = globalThis[key];
-      if (real) globalThis[key] = { dispatch: (options, handler) => (seen += !!options.body, real.dispatch(options, handler)) };
-    }`;
-    assert.deepEqual(await runProcess(test, { between }), [1, [true, true, true]]);
+    const between = `const undici = await import("${import.meta.resolve("undici")}");
+      const count = (dispatch) => (options, handler) => (seen += !!options.body, dispatch(options, handler));
+      undici.setGlobalDispatcher(new undici.Agent().compose(count))`;
+    assert.deepEqual(await runProcess(test, between), [1, [true, true, true]]);
   });
 });

@@ -50,7 +50,7 @@ async function serveFunction(test, id, handle) {
     const result = await Promise.race([handled, process.died]);
     response.writeHead(result ? 200 : 504).end(JSON.stringify(result));
   });
-  await holdfast.subscription(id).create({ pattern: `${id}/*`, webhook: { url } });
+  await holdfast.subscription(id).create({ start: "now", pattern: `${id}/*`, webhook: { url } });
 }
 
 describe("jobs", TOGETHER, patient(() => {

@@ -185,7 +185,7 @@ describe("snapshots", TOGETHER, () => {
         assert((await client.fetch(`/v1/snapshot/${stream}?offset=${offset}`, { method: "PUT", body: "1" })).ok);
       }
       const end = await writer.append(2);
-      const head = () => client.fetch(`${client.url(stream)}?offsets=qualified`, { method: "HEAD" });
+      const head = () => client.fetch(`${client.url(stream)}`, { method: "HEAD" });
       await until(async () => (await head()).headers.get("stream-earliest-offset") === end);
       await writer.close();
       await collect(client.history(stream)).sees(stream, [...expected, "closed"]);

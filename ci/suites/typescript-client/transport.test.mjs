@@ -189,7 +189,7 @@ describe("transport", TOGETHER, () => {
     it("keeps an idle pool running while one access token after another expires", async (test) => {
       const { url } = await startNode(test, "idle-tokens", { access: JWT_ACCESS });
       const admin = new Holdfast({ urls: url, token: sign("admin", "read append create subscribe") });
-      await admin.subscription("idle").create({ pattern: "jobs/*", wake_stream: "wake/idle" });
+      await admin.subscription("idle").create({ start: "now", pattern: "jobs/*", wake_stream: "wake/idle" });
       let issued = 0;
       const client = new Holdfast({ urls: url, token: () => (issued++, sign("worker", "read subscribe", 1)) });
       const stop = new AbortController();

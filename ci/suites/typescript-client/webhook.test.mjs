@@ -52,7 +52,7 @@ describe("webhook progress", TOGETHER, () => {
         committed.push(...transaction);
         response.end(JSON.stringify(result));
       });
-      await holdfast.subscription(id).create({ pattern: `${id}/*`, webhook: { url }, lease_ttl_ms: id === "hook-renewed" ? 3000 : 60_000 });
+      await holdfast.subscription(id).create({ start: "now", pattern: `${id}/*`, webhook: { url }, lease_ttl_ms: id === "hook-renewed" ? 3000 : 60_000 });
       await create(`${id}/a`, range(0, 4));
       await until(() => committed.includes(3));
       assert.deepEqual(committed.slice(0, 4), range(0, 4));
@@ -66,7 +66,7 @@ describe("webhook progress", TOGETHER, () => {
       await holdfast.handleWebhook(webhook, () => assert.fail("deadlock"), { onError() {} });
       response.end(JSON.stringify(await holdfast.handleWebhook(webhook, ({ value }) => handled.push(value))));
     });
-    await holdfast.subscription("hook-twice").create({ pattern: "hook-twice/*", webhook: { url } });
+    await holdfast.subscription("hook-twice").create({ start: "now", pattern: "hook-twice/*", webhook: { url } });
     await create("hook-twice/a", [1]);
     await until(async () => handled.length > 0 && (await status("hook-twice")).pending_streams === 0);
     assert.deepEqual(handled, [1]);
@@ -82,7 +82,7 @@ describe("webhook progress", TOGETHER, () => {
       await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { onError() {} });
       response.end('{"done":true}');
     });
-    await holdfast.subscription("hook-busy").create({ pattern: "hook-busy/*", webhook: { url }, lease_ttl_ms: 3000 });
+    await holdfast.subscription("hook-busy").create({ start: "now", pattern: "hook-busy/*", webhook: { url }, lease_ttl_ms: 3000 });
     await create("hook-busy/a", range(0, 3));
     await until(async () => handled.size > 0 && (await status("hook-busy")).pending_streams === 0);
     assert.deepEqual([...handled], range(0, 3));
@@ -95,7 +95,7 @@ describe("webhook progress", TOGETHER, () => {
       await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { turnMs: 1, onError() {} });
       response.end('{"done":true}');
     });
-    await holdfast.subscription("hook-fixed").create({ pattern: "hook-fixed/*", webhook: { url } });
+    await holdfast.subscription("hook-fixed").create({ start: "now", pattern: "hook-fixed/*", webhook: { url } });
     await create("hook-fixed/a", range(0, 5));
     await until(async () => handled.length > 0 && (await status("hook-fixed")).pending_streams === 0);
     assert.deepEqual(handled, range(0, 5));
@@ -129,7 +129,7 @@ describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
       const result = await holdfast.handleWebhook(JSON.parse(await buffer(request)), handler, { turnMs: 50 });
       response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(result));
     });
-    const config = { pattern: "hook-backlog/*", webhook: { url }, max_attempts: 1 };
+    const config = { pattern: "hook-backlog/*", webhook: { url }, start: "now", max_attempts: 1 };
     await holdfast.subscription("hook-backlog").create(config);
     await create("hook-backlog/a", range(0, 20));
     await until(async () => handled.length >= 20 && (await status("hook-backlog")).pending_streams === 0);
@@ -147,7 +147,7 @@ describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
         for (const value of transaction) committed.add(value);
         response.end(JSON.stringify({ done: true, failed }));
       });
-      await new Holdfast({ urls }).subscription(id).create({ pattern: `${id}/*`, webhook: { url } });
+      await new Holdfast({ urls }).subscription(id).create({ start: "now", pattern: `${id}/*`, webhook: { url } });
       await create(`${id}/a`, range(0, 5));
       await until(async () => committed.size > 0 && (await status(id)).pending_streams === 0);
       assert.deepEqual([...committed], range(0, 5));

@@ -227,7 +227,7 @@ describe("work", TOGETHER, () => {
   it("finishes a job that outlasts its access token", async (test) => {
     const { url } = await startNode(test, "worker-tokens", { access: JWT_ACCESS });
     const admin = new Holdfast({ urls: url, token: sign("admin", "read append create subscribe") });
-    const config = { pattern: "jobs/*", wake_stream: "wake/jobs", lease_ttl_ms: 6000 };
+    const config = { pattern: "jobs/*", wake_stream: "wake/jobs", start: "now", lease_ttl_ms: 6000 };
     const jobs = await admin.subscription("jobs").create(config);
     await admin.stream("jobs/a").create({ body: "1" });
     const holdfast = new Holdfast({ urls: url, token: () => sign("worker", "read subscribe", 3) });
@@ -239,7 +239,7 @@ describe("work", TOGETHER, () => {
   it("counts no attempt for a lost claim or an outage of the token function", async (test) => {
     const { url } = await startNode(test, "worker-outages", { access: JWT_ACCESS });
     const admin = new Holdfast({ urls: url, token: sign("admin", "read append create subscribe") });
-    const config = { pattern: "jobs/*", wake_stream: "wake/jobs", lease_ttl_ms: 6000, max_attempts: 1 };
+    const config = { pattern: "jobs/*", wake_stream: "wake/jobs", start: "now", lease_ttl_ms: 6000, max_attempts: 1 };
     const jobs = await admin.subscription("jobs").create(config);
     await admin.stream("jobs/a").create({ body: "1" });
     let [claims, isDown] = [0, false];
@@ -266,6 +266,8 @@ describe("work", TOGETHER, () => {
     assert.deepEqual(await toArray(holdfast.list("managed")), []);
     for (const name of ["a", "b"]) await create(`managed/${name}`, [1]);
     const config = { pattern: "managed/*", wake_stream: "wake/managed", start: "earliest", wake_on_close: true };
+    await assert.rejects(holdfast.subscription("managed").create({ ...config, start: undefined }), /start must be/);
+    await assert.rejects(holdfast.subscription("managed").create({ ...config, maxAttempts: 1 }), /no option maxAttempts/);
     const managed = await holdfast.subscription("managed").create(config);
     await managed.create(config);
     await managed.update({ max_attempts: 1 });

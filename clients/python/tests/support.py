@@ -52,9 +52,14 @@ async def eventually(condition):
     return await asyncio.to_thread(until, condition)
 
 
+def stored(client, name):
+    """The values of a stream, however it has ended."""
+    return [message.value for update in client.history(name, live=False) for message in update.messages]
+
+
 def state(client, name):
     """The text of a stream, and how it has ended."""
-    return "".join(client.stream(name).read()), client.stream(name).info().close_reason
+    return "".join(stored(client, name)), client.stream(name).info().close_reason
 
 
 def subscribe(client, name, streams, **options):

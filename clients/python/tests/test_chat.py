@@ -459,9 +459,7 @@ def test_a_stop_ends_a_delay_that_the_response_does_not_record(client, name):
 
     # The name does not fit into the claim.
     chat = asked(client, f"{name}/{'x' * 200}", "a", "b")
-    client.subscription(name).create(
-        pattern=f"{name}/*", wake_stream=f"wake/{name}", start="earliest", fork_start="fork_offset"
-    )
+    client.subscription(name).create(pattern=f"{name}/*", wake_stream=f"wake/{name}", start="earliest")
     with answering(client, f"{name}/*", generate):
         until(lambda: client.subscription(name).status()["deferred_streams"])
         chat.stop("a")
@@ -488,9 +486,9 @@ def test_a_webhook_is_served(url, client, aclient, name, is_async):
 
 
 def test_an_existing_subscription_keeps_its_tuning_or_is_rejected_with_the_cause(client, name):
-    config = {"pattern": f"{name}/*", "wake_stream": f"wake/own-{name}", "lease": 60}
-    client.subscription(name).create(**config, fork_start="fork_offset")
-    client.subscription(f"forking-{name}").create(**config)
+    config = {"pattern": f"{name}/*", "wake_stream": f"wake/own-{name}", "start": "now", "lease": 60}
+    client.subscription(name).create(**config)
+    client.subscription(f"forking-{name}").create(**config, fork_start="earliest")
     with pytest.raises(Conflict, match="has pattern"):
         client.answer(f"{name}/*/*", echo)
     with pytest.raises(Conflict, match="has fork_start 'earliest'"):

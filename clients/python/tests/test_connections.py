@@ -147,7 +147,9 @@ def test_connection_is_reused_until_the_server_closes_it(server, farewell):
         client.stream("a").delete()
         [peer] = server.peers
         peer.wfile.write(farewell)
-        peer.end()
+        peer.connection.shutdown(socket.SHUT_WR)
+        # The server closes its socket once the client has.
+        until(lambda: peer.connection.fileno() == -1)
         client.stream("a").delete()
     assert len(server.peers) == 2 and len(server.requests) == 3
 

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import pytest
-from support import eventually, state, subscribe, until
+from support import eventually, state, stored, subscribe, until
 
 from holdfast import FailResponse, Holdfast, InvalidRequest, Job, RetryLater
 
@@ -198,7 +198,7 @@ def test_application_fails_a_response_at_once(client, name, job, content_type, c
         raise FailResponse(message)
 
     assert client.respond(name, source, job=job, content_type=content_type).close_reason == "failed"
-    assert client.stream(name).read() == expected
+    assert stored(client, name) == expected
 
 
 def test_response_fails_although_its_message_cannot_be_stored(client, name, caplog):

@@ -8,7 +8,7 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from support import state, subscribe, until
+from support import state, stored, subscribe, until
 
 from holdfast import Conflict, HoldfastError, NotFound
 
@@ -53,7 +53,7 @@ async def test_function_as_source(client, aclient, name, source):
 def test_encoder_can_skip_chunks_or_fail(client, name):
     with pytest.raises(KeyError):
         client.respond(name, [{"a": 0}, {"a": None}, {}], content_type="application/json", encode=lambda c: c["a"])
-    assert (client.stream(name).read(), client.stream(name).info().close_reason) == ([0], "failed")
+    assert (stored(client, name), client.stream(name).info().close_reason) == ([0], "failed")
 
 
 @pytest.mark.parametrize(

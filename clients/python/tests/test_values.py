@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from support import stored
 
 from holdfast import InvalidRequest, NotFound, OutcomeUnknown
 from holdfast._writes import producer_of
@@ -24,8 +25,8 @@ def test_shared_chunks(client, name, row):
         outcome = client.respond(name, row["chunks"], content_type=row["contentType"]).close_reason
     except InvalidRequest:
         outcome = "failed"
-    values, stored = client.stream(name).read(), row["stored"]
-    assert (values if isinstance(stored, list) else stored[:0].join(values)) == stored
+    values, expected = stored(client, name), row["stored"]
+    assert (values if isinstance(expected, list) else expected[:0].join(values)) == expected
     assert outcome == client.stream(name).info().close_reason == row["closeReason"]
 
 

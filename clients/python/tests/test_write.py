@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 from holdfast_server import start_server
-from support import until
+from support import stored, until
 
 from holdfast import AsyncHoldfast, Conflict, Holdfast, InvalidRequest, NotFound, OutcomeUnknown, StreamClosed
 from holdfast._runtime import io_loop
@@ -187,7 +187,7 @@ async def test_blocked_event_loop_does_not_stop_keep_alives(aclient, client, nam
 
 def test_failed_source_keeps_its_chunks(client, name):
     pytest.raises(ZeroDivisionError, client.respond, name, (str(1 // number) for number in (1, 0)))
-    assert (client.stream(name).read(), client.stream(name).info().close_reason) == (["1"], "failed")
+    assert (stored(client, name), client.stream(name).info().close_reason) == (["1"], "failed")
 
 
 @pytest.mark.parametrize("how", ["button", "task"])
@@ -310,3 +310,33 @@ def test_a_response_fails_if_the_outcome_of_its_first_chunk_is_unknown(client, p
     with pytest.raises(OutcomeUnknown):
         proxied.respond(name, ["a"])
     assert client.cancel(name).close_reason == "failed"
+
+
+def test_append_requires_the_offset_that_was_read(client, stream):
+    first = stream.append("x" * 5000, if_offset="-1")
+    second = stream.append(2, if_offset=first, key="k")
+    assert stream.append(2, if_offset=first, key="k") == second
+    for outdated in ("-1", first):
+        pytest.raises(Conflict, stream.append, 3, if_offset=outdated)
+    pytest.raises(InvalidRequest, stream.append, 3, if_offset=None)
+    stream.delete()
+    stream.create()
+    stream.append("y" * 5000)
+    pytest.raises(Conflict, stream.append, 3, if_offset=first)
+    assert stream.read() == ["y" * 5000]
+
+
+def test_handle_appends_with_the_content_type_that_it_has_created(client, name):
+    stream = client.stream(name)
+    stream.create(headers={"Content-Type": "text/plain"})
+    stream.append("text")
+    assert stream.read() == ["text"]
+
+
+def test_position_in_a_source_continues_in_its_fork(client, stream, name):
+    stream.append(1)
+    [update] = client.history(stream.name, live=False)
+    stream.append(2)
+    client.fork(stream.name, f"{name}-fork")
+    updates = list(client.history(f"{name}-fork", position=update.position, live=False))
+    assert [(update.type, update.values) for update in updates] == [("messages", [2])]

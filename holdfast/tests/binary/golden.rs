@@ -18,6 +18,7 @@ use net::{
     rt,
     serve::{Client, ClientOptions},
 };
+use node_testkit::server::positions;
 use serde::{Deserialize, Serialize};
 
 use crate::{Running, run, stderr_of};
@@ -90,11 +91,9 @@ async fn send(client: &Client, server: &Running, request: &TestRequest) -> TestR
     }
     let request = request.body(Full::new(Bytes::from(body.clone()))).expect("a request");
     let answer = client.call(request, Duration::from_secs(30)).await.expect("an answer");
-    let header = |name: &str| {
-        let value = answer.headers().get(name)?.to_str().expect("text");
-        Some((name.to_owned(), value.to_owned()))
-    };
-    let body = String::from_utf8_lossy(answer.body()).into_owned();
+    let header = |name: &str| Some((name.to_owned(), positions(answer.headers().get(name)?)));
+    // The token in offsets is compared as `Stream-Incarnation`.
+    let body = positions(answer.body());
     let refusal: Option<serde_json::Value> = answer
         .status()
         .is_client_error()

@@ -41,6 +41,7 @@ fn bidirectional_controls_are_escaped_in_output_and_logs() {
                 "subscription",
                 "create",
                 &id,
+                "--start=now",
                 "--stream",
                 &name,
                 "--wake-stream",

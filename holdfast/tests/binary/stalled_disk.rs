@@ -76,7 +76,7 @@ fn reads_that_wait_for_the_index_delay_no_other_request() {
     let builder = Builder::new(BINARY, folder).env(harness::WORKERS_VARIABLE, "1");
     let builder = builder.env("LD_PRELOAD", folder.join("stall.so"));
     let mut server = builder
-        .settings("cluster.groups = 1\njournal.scrub_rate = '0B'")
+        .settings("cluster = { name = 'c', bootstrap_node_id = 1, groups = 1 }\njournal.scrub_rate = '0B'")
         .node("node");
     server.start_ready().unwrap();
     let name = |number: usize| format!("cold/{number:0100}");

@@ -163,6 +163,13 @@ impl Server {
         answer.into_body()
     }
 
+    /// Reads what is left of a stream whose beginning is trimmed.
+    pub async fn read_rest(&self, path: &str) -> Bytes {
+        let head = self.call("HEAD", path, &[], b"").await;
+        let earliest = header(head.headers(), "stream-earliest-offset");
+        self.read(&format!("{path}?offset={earliest}")).await
+    }
+
     pub async fn connect(&self) -> TcpStream {
         TcpStream::connect(&self.node.address().to_string())
             .await
@@ -188,12 +195,17 @@ pub async fn read_until_silence(stream: &mut TcpStream, silence: Duration) -> St
     String::from_utf8_lossy(&received).into_owned()
 }
 
+/// The JSON in a text, with [`positions`] for its offsets. `null` if there is none.
+pub fn parsed(text: impl AsRef<[u8]>) -> serde_json::Value {
+    serde_json::from_str(&positions(text)).unwrap_or_default()
+}
+
 pub const TEXT: [(&str, &str); 1] = [("content-type", "text/plain")];
 
 /// The value of a header, or `""`. Of an offset it is the position: its token is checked here, and left out.
 pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     let value = headers.get(name).map_or("", |value| value.to_str().expect("readable"));
-    if !name.to_ascii_lowercase().ends_with("-offset") || matches!(value, "" | "-1") {
+    if !name.to_ascii_lowercase().ends_with("-offset") || matches!(value, "" | "none") {
         return value;
     }
     let position = value.strip_suffix(&format!("~{}", header(headers, "stream-incarnation")));

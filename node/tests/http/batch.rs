@@ -12,7 +12,7 @@ use node_testkit::cluster::{EDGE, GROUPS, TestCluster, stream_in};
 use serde_json::{Value, json};
 
 use crate::access::{WRITER, jwt, with_rules};
-use crate::server::{Server, TEXT, code, environment, header, with_config, with_server, within};
+use crate::server::{Server, TEXT, code, environment, header, positions, with_config, with_server, within};
 use crate::three_nodes::{configs, end};
 
 fn request(items: Value) -> Vec<u8> {
@@ -91,7 +91,7 @@ fn an_item_has_the_result_of_the_single_request() {
                 match name.as_str() {
                     name @ ("etag" | "stream-incarnation") => assert!(result["headers"][name].is_string()),
                     name if name.starts_with("stream-") || name.starts_with("producer-") => {
-                        assert_eq!(result["headers"][name], value.to_str().unwrap());
+                        assert_eq!(positions(result["headers"][name].as_str().unwrap()), positions(value));
                     }
                     _ => {}
                 }
@@ -111,7 +111,7 @@ fn an_edge_node_forwards_items_and_keeps_the_order_within_each_stream() {
         };
         let rounds = [("PUT", "", "a"), ("POST", "_default/", "b"), ("POST", "", "c")];
         let items = rounds.into_iter().flat_map(round).collect();
-        for result in send(cluster.node(EDGE), "?offsets=qualified", &[], items).await {
+        for result in send(cluster.node(EDGE), "", &[], items).await {
             let offset = result["headers"]["stream-next-offset"].as_str();
             assert!(offset.is_some_and(|offset| offset.contains('~')), "{result}");
         }

@@ -47,13 +47,13 @@ fn a_long_json_answer_is_compressed_on_request() {
             assert_eq!(packed.headers()[name], plain.headers()[name]);
         }
 
-        // `If-None-Match` accepts both tags, `If-Match` only the strong one.
+        // Conditions accept both tags. The append outdates them.
         for tag in [&strong, &weak] {
             let known = server.call("GET", "s", &[GZIP, ("if-none-match", tag)], b"").await;
             assert_eq!(known.status(), 304, "{tag}");
             assert_eq!(header(known.headers(), "vary"), "accept-encoding, stream-incarnation");
         }
-        for (tag, status) in [(&weak, 412), (&strong, 204)] {
+        for (tag, status) in [(&weak, 204), (&weak, 412), (&strong, 412)] {
             let answer = server.call("POST", "s", &[JSON[0], ("if-match", tag)], b"1").await;
             assert_eq!(answer.status(), status, "{tag}");
         }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::access::{WRITER, ask, jwt, with_rules};
 use crate::pages::fixture::{BINARY, JSON, timestamp, with_fixture};
-use crate::server::{Server, TEXT, code, header, with_config, with_server, within};
+use crate::server::{Server, TEXT, code, header, parsed, with_config, with_server, within};
 
 /// The page, its data and the snapshot.
 async fn page(server: &Server, target: &str) -> (Page, Bytes, Bytes) {
@@ -100,7 +100,7 @@ fn copies_of_tiered_and_trimmed_forks_keep_records_and_times_in_both_tiers() {
                     }
                     if model.is_json() {
                         let body = fixture.get(model, "envelope=true").await.into_body();
-                        assert!(serde_json::from_slice::<Value>(&body).unwrap() == model.envelopes(earliest, tail));
+                        assert!(parsed(body) == model.envelopes(earliest, tail));
                     }
                 }
                 fixture.tier().await;

@@ -32,7 +32,7 @@ use storage::error::media_error;
 use self::directory::{Directory, Image};
 use crate::{
     recovery::{DATA, corrupt_data, use_bucket, write},
-    server::{Server, TEXT, single_node},
+    server::{Server, TEXT, positions, single_node},
     three_nodes::until_status,
 };
 
@@ -408,7 +408,7 @@ async fn check_retries(aged: &Aged, node: &Node, case: &str) {
     for (name, content) in &aged.streams {
         let head = call(node, "HEAD", name, b"").await.unwrap();
         let tail = head.headers().get("stream-next-offset");
-        if tail.is_some_and(|tail| *tail != at(content.0 + content.1.len())) {
+        if tail.is_some_and(|tail| positions(tail) != at(content.0 + content.1.len())) {
             let producer = last_producer(content);
             let repeated = call_with(node, "POST", name, &as_producer(&producer), b"again").await;
             assert_eq!(repeated.unwrap().status(), 200, "{case}: {name}");

@@ -9,12 +9,8 @@ use serde_json::Value;
 use crate::{
     live::Events,
     pages::fixture::{BINARY, JSON, offset, with_fixture},
-    server::{code, header},
+    server::{code, header, parsed},
 };
-
-fn parsed(body: &[u8]) -> Value {
-    serde_json::from_slice(body).expect("JSON")
-}
 
 #[test]
 fn envelopes_keep_their_offsets_and_times_through_tiering_forks_trims_and_restarts() {
@@ -32,7 +28,7 @@ fn envelopes_keep_their_offsets_and_times_through_tiering_forks_trims_and_restar
                 for model in &models {
                     let (middle, tail) = (model.boundary(model.records.len() / 2), model.tail());
                     let queries = [
-                        (String::new(), model.earliest(), tail),
+                        (format!("offset={}", model.earliest()), model.earliest(), tail),
                         (
                             format!("tail=9&before={middle}"),
                             model.page_start(middle, 9, u64::MAX),

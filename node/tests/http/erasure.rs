@@ -62,8 +62,8 @@ async fn branch(server: &Server) {
 }
 
 async fn assert_forks_are_intact(server: &Server) {
-    assert_eq!(server.read("early").await, words(0..2));
-    assert_eq!(server.read("nested").await, words(4..6));
+    assert_eq!(server.read_rest("early").await, words(0..2));
+    assert_eq!(server.read_rest("nested").await, words(4..6));
 }
 
 async fn erase(server: &Server) -> Remains {
@@ -132,13 +132,13 @@ fn an_erasure_leaves_only_what_forks_inherit_and_names_them() {
             let forks: Vec<_> = remains.forks.names.iter().map(|it| (&*it.source, &*it.fork)).collect();
             assert_eq!(forks, [("middle", "nested"), ("source", "early"), ("source", "middle")]);
             assert_forks_are_intact(server).await;
-            assert_eq!(server.read("source").await, words(10..12));
+            assert_eq!(server.read_rest("source").await, words(10..12));
 
             delete(server, "source").await;
             trim(server, "early", 1).await;
             erase(server).await;
             assert_eq!(stored_words(&storage).await, [1, 4, 5], "{layout:?}");
-            assert_eq!(server.read("early").await, words(1..2));
+            assert_eq!(server.read_rest("early").await, words(1..2));
 
             delete(server, "early").await;
             delete(server, "nested").await;
@@ -216,13 +216,13 @@ fn a_trim_reaches_the_source_through_a_long_chain_of_deleted_forks() {
             trim(server, &last, 2).await;
             rt::sleep(Duration::from_secs(35)).await;
             assert_eq!(live_bytes(server).0, all - (WORDS - 6) as u64 * WORD_BYTES as u64);
-            assert_eq!(server.read(&last).await, words(2..8));
+            assert_eq!(server.read_rest(&last).await, words(2..8));
 
             // An erasure covers all of them at once.
             trim(server, &last, 5).await;
             erase(server).await;
             assert_eq!(stored_words(&storage).await, [5, 6, 7]);
-            assert_eq!(server.read(&last).await, words(5..8));
+            assert_eq!(server.read_rest(&last).await, words(5..8));
         },
     );
 }
@@ -239,8 +239,8 @@ fn the_retention_of_a_source_frees_what_no_fork_inherits() {
         }
         let kept = before + 3 * WORD_BYTES as u64;
         until("the other words are freed", async || live_bytes(server).0 == kept).await;
-        assert_eq!(server.read("early").await, words(0..1));
-        assert_eq!(server.read("source").await, words(10..12));
+        assert_eq!(server.read_rest("early").await, words(0..1));
+        assert_eq!(server.read_rest("source").await, words(10..12));
     });
 }
 

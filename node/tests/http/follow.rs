@@ -13,7 +13,7 @@ use net::rt;
 use serde_json::{Value, json};
 
 use crate::{
-    server::{Server, TEXT, header, with_config, with_server, within},
+    server::{Server, TEXT, header, parsed, with_config, with_server, within},
     three_nodes::{end, three},
 };
 use client::{Follower, rejection, until_released};
@@ -23,6 +23,10 @@ const CLOSE: [(&str, &str); 1] = [("stream-closed", "true")];
 
 fn offset(at: u64) -> String {
     format!("{at:020}")
+}
+
+fn at(position: u64, token: &str) -> String {
+    format!("{}~{token}", offset(position))
 }
 
 /// Creates a stream, and returns its token.
@@ -44,7 +48,7 @@ async fn delete(server: &Server, path: &str) {
 /// The item for data that reaches the tail.
 fn item(stream: &str, token: &str, from: u64, to: u64, data: impl Into<Value>) -> Value {
     json!({
-        "stream": stream, "incarnation": token, "offset": offset(from), "streamNextOffset": offset(to),
+        "stream": stream, "incarnation": token, "offset": at(from, token), "streamNextOffset": at(to, token),
         "upToDate": true, "data": data.into(),
     })
 }
@@ -118,7 +122,7 @@ fn a_prefix_matches_existing_and_new_streams_and_forks() {
 }
 
 #[test]
-fn tail_since_envelope_and_qualified_offsets_apply_to_each_stream() {
+fn tail_since_and_envelope_apply_to_each_stream() {
     with_server(async |server: &Server| {
         let messages = put(server, "chat/a", &JSON, b"[1,2,3]").await;
         let text = put(server, "chat/b", &TEXT, b"one").await;
@@ -133,15 +137,13 @@ fn tail_since_envelope_and_qualified_offsets_apply_to_each_stream() {
         let mut follower = Follower::open(server, "stream=chat/a&since=2200-01-01T00:00:00Z").await;
         assert_eq!(follower.event().await, [item("chat/a", &messages, 6, 6, json!([]))]);
 
-        let query = "stream=chat/a&stream=chat/b&offset=2,-1&tail=1&envelope=true&offsets=qualified";
+        let query = "stream=chat/a&stream=chat/b&offset=2,-1&tail=1&envelope=true";
         let items = Follower::open(server, query).await.event().await;
-        let read = server
-            .call("GET", "chat/a?offset=2&envelope=true&offsets=qualified", &[], b"")
-            .await;
+        let read = server.call("GET", "chat/a?offset=2&envelope=true", &[], b"").await;
         let envelopes: Value = serde_json::from_slice(read.body()).expect("JSON");
         assert_eq!(envelopes[1]["value"], 3);
         assert_eq!((&items[0]["data"], &items[1]["data"]), (&envelopes, &json!("two")));
-        assert_eq!(items[1]["streamNextOffset"], format!("{}~{text}", offset(6)));
+        assert_eq!(items[1]["streamNextOffset"], at(6, &text));
     });
 }
 
@@ -217,8 +219,8 @@ fn reading_continues_after_trimmed_data() {
         change(server, "PUT", "/v1/snapshot/s?offset=5", &TEXT, b"state").await;
         change(server, "PUT", "/v1/retention/s?offset=5", &[], b"").await;
         let trimmed = json!({
-            "stream": "s", "incarnation": token, "offset": offset(2), "streamNextOffset": offset(5),
-            "snapshotOffset": offset(5), "error": "offset_trimmed",
+            "stream": "s", "incarnation": token, "offset": at(2, &token), "streamNextOffset": at(5, &token),
+            "snapshotOffset": at(5, &token), "error": "offset_trimmed",
         });
         let rest = [item("s", &token, 5, 7, "56")];
         for id in ["", &follower.id] {
@@ -260,7 +262,7 @@ fn a_text_is_split_only_between_characters() {
         put(server, "s", &TEXT, &text.as_bytes()[..8999]).await;
         let mut follower = Follower::open(server, "stream=s&offset=-1").await;
         let mut items = follower.until(|item| item["upToDate"] == true).await;
-        assert_eq!(items[2]["streamNextOffset"], offset(8997));
+        assert_eq!(parsed(items[2].to_string())["streamNextOffset"], offset(8997));
         change(server, "POST", "/v1/stream/s", &[TEXT[0], CLOSE[0]], b"\xac\xe2").await;
         items.extend(follower.until(|item| item["streamClosed"] == true).await);
         let received: String = items.iter().filter_map(|item| item["data"].as_str()).collect();
@@ -337,7 +339,7 @@ fn tokens_are_not_held_back_unless_the_ids_are_large() {
         let mut counts = Vec::new();
         for mut follower in [tracking, listed, large] {
             let mut events = 1;
-            while follower.event().await[0]["streamNextOffset"] != offset(40) {
+            while parsed(follower.event().await[0].to_string())["streamNextOffset"] != offset(40) {
                 events += 1;
             }
             counts.push(events);

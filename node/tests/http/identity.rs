@@ -212,9 +212,9 @@ fn an_append_can_require_the_offset_that_was_read() {
         assert_eq!(append(&read, "a").await.status(), 204);
         assert_eq!(code(&append(&read, "b").await), "precondition_failed");
 
-        let compressed = server.call("GET", "s", &[("accept-encoding", "gzip")], b"").await;
-        assert!(of(&compressed, "etag").starts_with("W/"));
-        assert_eq!(append(&of(&compressed, "etag"), "b").await.status(), 200);
+        // A compressing proxy weakens the tag.
+        let weak = format!("W/{}", of(&get(server, "s").await, "etag"));
+        assert_eq!(append(&weak, "b").await.status(), 200);
 
         let read = end().await;
         let new = recreate(server, &"y".repeat(5003)).await;

@@ -8,7 +8,7 @@ use net::rt;
 use node::{config::OnSnapshot, stream::StreamName};
 use tokio::io::AsyncWriteExt;
 
-use crate::server::{Server, TEXT, code, header, read_until_silence, with_config, with_server};
+use crate::server::{Server, TEXT, code, header, positions, read_until_silence, with_config, with_server};
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 
@@ -95,7 +95,10 @@ fn a_snapshot_is_published_and_read() {
 
         let newest = server.call_at("GET", "/demo/log/snapshot", &[], b"").await;
         assert_eq!(newest.status(), 307);
-        assert_eq!(header(newest.headers(), "location"), "snapshot/00000000000000000004");
+        assert_eq!(
+            positions(&newest.headers()["location"]),
+            "snapshot/00000000000000000004"
+        );
         let blob = server.call_at("GET", &at("snapshot", 4), &[], b"").await;
         // The client reads on behind the snapshot, not at the tail.
         let next = header(blob.headers(), "stream-next-offset");
@@ -390,7 +393,7 @@ fn a_stream_can_be_trimmed_up_to_its_snapshot() {
             .await;
         assert_eq!((gone.status().as_u16(), code(&gone).as_str()), (410, "offset_trimmed"));
         assert_eq!(header(gone.headers(), "stream-earliest-offset"), "00000000000000000004");
-        assert_eq!(server.read("demo/log").await, "456789");
+        assert_eq!(server.read_rest("demo/log").await, "456789");
         let late = publish(server, 3, b"x").await;
         assert_eq!((late.status().as_u16(), code(&late).as_str()), (410, "offset_trimmed"));
         let (_, parts) = bootstrap(server).await;
@@ -404,7 +407,7 @@ fn publishing_a_snapshot_can_trim_the_stream() {
     with_config(trims, async |server: &Server| {
         create_ten_bytes(server).await;
         published(server, 4, b"four").await;
-        assert_eq!(server.read("demo/log").await, "456789");
+        assert_eq!(server.read_rest("demo/log").await, "456789");
         let gone = server
             .call("GET", "demo/log?offset=00000000000000000000", &[], b"")
             .await;
@@ -507,7 +510,7 @@ fn the_flat_route_has_no_snapshots() {
         for name in ["demo/log/snapshot", "demo/log/bootstrap"] {
             server.create(name).await;
             server.append(name, b"x").await;
-            assert_eq!(server.read(name).await, "x");
+            assert_eq!(server.read_rest(name).await, "x");
         }
         let none = server.call_at("GET", "/demo/log/snapshot", &TEXT, b"").await;
         assert_eq!(
@@ -672,7 +675,7 @@ fn a_stream_of_any_name_has_snapshots() {
                 .call_at("GET", &format!("{path}?consistency=local"), &[], b"")
                 .await;
             let location = header(newest.headers(), "location");
-            assert_eq!(location, "?offset=00000000000000000000&consistency=local");
+            assert_eq!(positions(location), "?offset=00000000000000000000&consistency=local");
             assert_eq!(
                 server
                     .call_at("GET", &format!("{path}{location}"), &[], b"")
@@ -734,9 +737,7 @@ fn snapshot_requests_are_bound_to_an_incarnation() {
         assert_eq!(server.call("DELETE", "demo/log", &[], b"").await.status(), 204);
         create_ten_bytes(server).await;
         let new = token().await;
-        let plain = server
-            .call_at("GET", "/demo/log/bootstrap?offsets=qualified", &[], b"")
-            .await;
+        let plain = server.call_at("GET", "/demo/log/bootstrap", &[], b"").await;
         assert_eq!(header(plain.headers(), "stream-snapshot-offset"), "none");
 
         let table = [
@@ -766,14 +767,9 @@ fn snapshot_requests_are_bound_to_an_incarnation() {
                 assert_eq!(Some(header(answer.headers(), "stream-incarnation")), new, "{target}");
             }
         }
-        let newest = server
-            .call_at("GET", "/v1/snapshot/demo/log?offsets=qualified", &[], b"")
-            .await;
+        let newest = server.call_at("GET", "/v1/snapshot/demo/log", &[], b"").await;
         let offset = format!("{:020}~{new}", 4);
-        assert_eq!(header(newest.headers(), "stream-snapshot-offset"), offset);
-        assert_eq!(
-            header(newest.headers(), "location"),
-            format!("?offset={offset}&offsets=qualified")
-        );
+        assert_eq!(newest.headers()["stream-snapshot-offset"], offset);
+        assert_eq!(header(newest.headers(), "location"), format!("?offset={offset}"));
     });
 }

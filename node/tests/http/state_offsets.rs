@@ -7,7 +7,7 @@ use crate::{
     follow::client::Follower,
     live::Events,
     pages::fixture::{Fixture, JSON, Model, with_fixture},
-    server::{Server, header, with_config},
+    server::{Server, header, positions, with_config},
 };
 
 const AS_JSON: [(&str, &str); 1] = [("content-type", JSON)];
@@ -38,7 +38,7 @@ async fn append(fixture: &Fixture, model: &mut Model, messages: &[Value]) -> Vec
 }
 
 fn parsed(body: impl AsRef<[u8]>) -> Vec<Value> {
-    serde_json::from_slice(body.as_ref()).expect("an array")
+    serde_json::from_str(&positions(body)).expect("an array")
 }
 
 /// The messages of a stream, by each kind of read.
@@ -62,9 +62,7 @@ async fn every_read(fixture: &Fixture, model: &Model, count: usize) -> Vec<(&'st
     }
     let mut follower = Follower::open(server, &format!("stream={path}&offset=-1")).await;
     let items = follower.until(|item| item["upToDate"] == true).await;
-    let followed = items
-        .iter()
-        .flat_map(|item| item["data"].as_array().expect("an array").clone());
+    let followed = items.iter().flat_map(|item| parsed(item["data"].to_string()));
     let bootstrap = server.call_at("GET", &format!("/v1/bootstrap/{path}"), &[], b"").await;
     let lines = std::str::from_utf8(bootstrap.body()).expect("UTF-8").lines();
     vec![
@@ -77,7 +75,9 @@ async fn every_read(fixture: &Fixture, model: &Model, count: usize) -> Vec<(&'st
         ("follow", followed.collect()),
         (
             "bootstrap",
-            lines.filter_map(|line| serde_json::from_str(line).ok()).collect(),
+            lines
+                .filter_map(|line| serde_json::from_str(&positions(line)).ok())
+                .collect(),
         ),
     ]
 }
@@ -113,21 +113,18 @@ fn every_read_of_hot_cold_and_forked_events_has_the_ends_of_their_appends() {
 }
 
 #[test]
-fn live_readers_at_the_tail_get_offsets_in_the_form_that_they_ask_for() {
+fn a_live_reader_at_the_tail_gets_the_offset_of_the_control_event() {
     with_config(enable, async |server: &Server| {
         server.call("PUT", "state", &AS_JSON, b"").await;
-        let mut plain = Events::open(server, "state?offset=now&live=sse").await;
-        let mut qualified = Events::open(server, "state?offset=now&live=sse&offsets=qualified").await;
-        for events in [&mut plain, &mut qualified] {
-            events.control().await;
-        }
+        let mut events = Events::open(server, "state?offset=now&live=sse").await;
+        events.control().await;
         server
             .call("POST", "state", &AS_JSON, event("a", 1).to_string().as_bytes())
             .await;
-        for events in [&mut plain, &mut qualified] {
-            let (data, control) = events.data_and_control().await;
-            assert_eq!(parsed(data)[0]["headers"]["offset"], control["streamNextOffset"]);
-        }
+        let (data, control) = events.data_and_control().await;
+        assert_eq!(parsed(data)[0]["headers"]["offset"], control["streamNextOffset"]);
+        let read: Value = serde_json::from_slice(&server.read("state").await).expect("JSON");
+        assert_eq!(read[0]["headers"]["offset"], events.last_event_id);
     });
 }
 

@@ -34,7 +34,7 @@ use net::rt;
 use node::{config::Config, stream::Offset};
 use serde_json::{Value, json};
 
-use crate::server::{Server, code, header};
+use crate::server::{Server, code, header, parsed};
 
 const ROOT: &str = "/v1/stream/__ds/subscriptions";
 
@@ -80,7 +80,7 @@ async fn send(server: &Server, token: &str, method: &str, path: &str, body: &[u8
     Reply {
         status,
         code: if status >= 400 { code(&response) } else { String::new() },
-        body: serde_json::from_slice(response.body()).unwrap_or_default(),
+        body: parsed(response.body()),
     }
 }
 

@@ -656,8 +656,9 @@ mod tests {
     }
 
     fn wake(generation: u64, attempt: u64) -> Value {
-        let mut stream = json!({ "tail_offset": Link::default().printed(4), "has_pending": true });
-        merge(&mut stream, Link::default().entry("a"));
+        let link = Link { incarnation: "7".into(), ..Link::default() };
+        let mut stream = json!({ "tail_offset": link.printed(4), "has_pending": true });
+        merge(&mut stream, link.entry("a"));
         stream["attempt"] = attempt.into();
         json!({
             "wake_id": "w", "generation": generation, "fence": format!("f{generation:040}"), "streams": [stream],

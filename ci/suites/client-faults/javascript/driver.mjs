@@ -82,7 +82,7 @@ const COMMANDS = {
     read(holdfast.follow({ streams, from: from ?? undefined, last, signal }), "positions", call),
   async subscribe({ holdfast, subscription, pattern, wakeStream, leaseMs, concurrency, maxAttempts }) {
     await holdfast.subscription(subscription).create({
-      pattern, wake_stream: wakeStream, lease_ttl_ms: leaseMs, concurrency, max_attempts: maxAttempts,
+      pattern, wake_stream: wakeStream, start: "now", lease_ttl_ms: leaseMs, concurrency, max_attempts: maxAttempts,
     });
   },
   work({ holdfast, subscription, concurrency, timeoutMs, signal }, call) {

@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { WebSocket, WebSocketServer } from "ws";
 
-import { commandLauncher, startProcess } from "../application.mjs";
+import { commandLauncher, secureLauncher, startProcess } from "../application.mjs";
 import { readLines } from "../lines.mjs";
 import { DEADLINE_MS } from "../wait.mjs";
 
@@ -38,7 +38,7 @@ function overSocket(socket, onLine, onExit, kill) {
 }
 
 export const RUNTIMES = {
-  node: overStdio(process.execPath),
+  node: () => secureLauncher([process.execPath, file("stdio.mjs")]),
   bun: overStdio("bun", "--no-install"),
   deno: overStdio("deno", "run", "--allow-net=127.0.0.1", "--allow-env"),
 

@@ -123,7 +123,7 @@ export const SECTIONS = {
 
     async Attempts(context, block) {
       const { cluster, holdfast } = context;
-      await holdfast.subscription("assistant").create({ pattern: "prompts/*", wake_stream: "wake/assistant" });
+      await holdfast.subscription("assistant").create({ pattern: "prompts/*", wake_stream: "wake/assistant", start: "now" });
       await cluster.send("PUT", "prompts/1", { id: 1, prompt: "" });
       const shutdown = new AbortController();
       let model;

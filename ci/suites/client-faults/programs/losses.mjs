@@ -57,7 +57,7 @@ export class Losses {
 
   /** Returns the header that names the incarnation. Without it, a request to a frozen node could affect a successor. */
   async #create(stream, values, options) {
-    const { headers } = await this.#cluster.send("PUT", `${stream}?offsets=qualified`, undefined, options);
+    const { headers } = await this.#cluster.send("PUT", `${stream}`, undefined, options);
     const incarnation = { "stream-incarnation": headers.get("stream-incarnation") };
     await this.#cluster.send("POST", stream, values, { ...incarnation, ...producer(0) });
     return incarnation;

@@ -26,7 +26,7 @@ export class Sweep {
   static async start({ name, launcher, cluster, log, saveHistory }) {
     const application = await Application.start(name, launcher);
     await within(`${name} to start`, application.run("connect", { urls: cluster.urls, ...TIMEOUTS }, { token: () => accessToken() }));
-    return Object.assign(new Sweep(), { name, cluster, log, saveHistory, application });
+    return Object.assign(new Sweep(), { name, cluster, log, saveHistory, application, isSecure: launcher.isSecure });
   }
 
   /** Programs mostly wait, so they overlap. A fixed number of them would drive a slow machine into endless timeouts. */
@@ -53,8 +53,9 @@ export class Sweep {
     return within(`the probe of ${this.name}`, returned.then(() => performance.now() < dueAt));
   }
 
-  async #execute(program) {
+  async #execute(generated) {
     const { application, cluster } = this;
+    const program = { ...generated, proxy: { ...generated.proxy, isSecure: this.isSecure && generated.seed % 2 === 1 } };
     const execution = new Execution({ name: `${this.name}-${program.seed}`, application, cluster, program });
     const { name, history } = execution;
     this.unfinished.add(execution);

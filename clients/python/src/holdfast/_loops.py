@@ -169,9 +169,7 @@ async def read_all(reader: Reader, stream: str) -> list[Message]:
     async with AsyncHistory(reader, stream) as history:
         async for update in history:
             if update.type == "trimmed":
-                raise NotFound(
-                    "offset_trimmed", f"{stream!r} lacks its beginning; pass snapshot or last"
-                )
+                raise NotFound("offset_trimmed", f"{stream!r} lacks its beginning; pass snapshot or last")
             if update.type == "deleted":
                 raise NotFound("stream_not_found", f"{stream!r} was deleted while it was read")
             if update.type == "snapshot":

@@ -93,7 +93,9 @@ CALLS = {
     "Stream.info": lambda client: client.stream("a/b").info(),
     "Stream.read": lambda client: client.stream("a/b").read(),
     "Stream.writer": writing(lambda *_: None),
-    "Subscription.create": lambda client: client.subscription("a").create(pattern="a/*", wake_stream="wake/a"),
+    "Subscription.create": lambda client: client.subscription("a").create(
+        pattern="a/*", wake_stream="wake/a", start="now"
+    ),
     "Subscription.delete": lambda client: client.subscription("a").delete(),
     "Subscription.pause": lambda client: client.subscription("a").pause(),
     "Subscription.resume": lambda client: client.subscription("a").resume(),

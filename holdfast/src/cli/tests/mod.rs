@@ -311,7 +311,7 @@ fn a_stream_is_inspected_closed_and_deleted() {
         server.succeed("create log -t text --ttl 10m", b"").await;
         let info = String::from_utf8(server.succeed("info log", b"").await).unwrap();
         assert!(info.contains("text/plain") && info.contains("600"), "{info}");
-        let known: serde_json::Value = serde_json::from_slice(&server.succeed("info log --json", b"").await).unwrap();
+        let known = node_testkit::server::parsed(server.succeed("info log --json", b"").await);
         assert_eq!(
             (&known["next_offset"], &known["ttl_seconds"]),
             (&"00000000000000000000".into(), &600.into())
@@ -463,7 +463,10 @@ fn an_interrupted_read_resumes_behind_the_printed_bytes() {
         let listener = rt::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let serving = async {
-            for (asked, body) in [("offset=-1", "01234"), ("offset=00000000000000000015", "56789")] {
+            for (asked, body) in [
+                ("offset=-1", "01234"),
+                ("offset=00000000000000000015~4503599627370496", "56789"),
+            ] {
                 let (mut stream, _) = listener.accept().await.expect("a connection");
                 let mut request = vec![0; 4096];
                 let len = stream.read(&mut request).await.expect("a request");
@@ -473,7 +476,8 @@ fn an_interrupted_read_resumes_behind_the_printed_bytes() {
                 let len = if asked == "offset=-1" { 10 } else { 5 };
                 let answer = format!(
                     "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {len}\r\n\
-                     Stream-Next-Offset: 00000000000000000020\r\nStream-Up-To-Date: true\r\n\r\n{body}"
+                     Stream-Offset: 00000000000000000010~4503599627370496\r\nStream-Incarnation: 4503599627370496\r\n\
+                     Stream-Next-Offset: 00000000000000000020~4503599627370496\r\nStream-Up-To-Date: true\r\n\r\n{body}"
                 );
                 stream.write_all(answer.as_bytes()).await.expect("an answer");
             }

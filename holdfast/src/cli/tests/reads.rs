@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{Output, TestServer, until, with_server};
 
 async fn text(server: &TestServer, line: &str) -> String {
-    String::from_utf8(server.succeed(line, b"").await).unwrap()
+    node_testkit::server::positions(server.succeed(line, b"").await)
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn retention_is_changed_and_removed() {
 }
 
 #[test]
-fn a_read_starts_at_the_snapshot_or_says_what_it_omits() {
+fn a_read_never_omits_what_the_snapshot_has_replaced() {
     with_server(async |server| {
         let event = r#"{"type":"user","key":"ada","value":1,"headers":{"operation":"insert"}}"#;
         server.succeed("create j -t json", b"").await;
@@ -158,7 +158,7 @@ fn a_read_starts_at_the_snapshot_or_says_what_it_omits() {
         server.succeed("append j", b"2").await;
         let partial = server.run("read j", b"").await;
         assert!(
-            partial.code == 0 && partial.err.contains("--offset snapshot"),
+            partial.code == 1 && partial.out.is_empty() && partial.err.contains("--offset snapshot"),
             "{}",
             partial.err
         );

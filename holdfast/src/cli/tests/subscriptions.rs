@@ -11,6 +11,7 @@ use futures_util::{
 };
 use net::rt;
 use node::access::{Access, Digest, Rules};
+use node_testkit::server::positions;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -101,7 +102,7 @@ impl<'a> Fixture<'a> {
         let shown: Value = serde_json::from_str(&self.succeed("show jobs --json").await).unwrap();
         let links = shown["streams"].as_array().unwrap();
         let link = links.iter().find(|link| link["path"] == stream).unwrap();
-        link["acked_offset"].as_str().unwrap().parse().unwrap()
+        node::stream::byte_offset(link["acked_offset"].as_str().unwrap()).unwrap()
     }
 }
 
@@ -191,7 +192,10 @@ fn each_stream_is_piped_to_one_command_and_acknowledged() {
         let finished = fixture.work_until_idle(script).await;
         assert_eq!(finished.code, 0, "{}", finished.err);
         assert!(fixture.file("text") == text);
-        assert_eq!(fixture.file("text.runs"), format!("jobs {:020} {:020}\n", 0, 300_000));
+        assert_eq!(
+            positions(fixture.file("text.runs")),
+            format!("jobs {:020} {:020}\n", 0, 300_000)
+        );
 
         fixture.write("jobs/json", "-t json", b"3").await;
         assert_eq!(fixture.work_until_idle(script).await.code, 0);
@@ -387,14 +391,14 @@ fn an_operator_retries_skips_and_replays_a_parked_stream() {
             ("update jobs --max-attempts default", 0, "updated jobs"),
             ("update jobs --max-attempts default --lease 60", 0, "nothing changed"),
             (
-                "create other --start now --pattern jobs/ --wake-stream w",
+                "create other --start now --pattern jobs --wake-stream w",
                 0,
                 "warning: the pattern",
             ),
         ] {
             let finished = fixture.run(line).await;
             assert!(
-                finished.code == code && finished.err.contains(message),
+                finished.code == code && positions(&finished.err).contains(message),
                 "{line}: {}",
                 finished.err
             );

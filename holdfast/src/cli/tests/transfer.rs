@@ -7,6 +7,7 @@ mod retention;
 use std::{sync::Arc, time::Duration};
 
 use http::Request;
+use node_testkit::server::positions;
 use serde_json::{Value, json};
 
 use super::{
@@ -43,8 +44,8 @@ impl TestServer {
             head.headers.remove(name);
         }
         (
-            format!("{:?}", head.headers),
-            body.iter().copied().map(char::from).collect(),
+            positions(format!("{:?}", head.headers)),
+            positions(body.iter().copied().map(char::from).collect::<String>()),
         )
     }
 
@@ -87,7 +88,7 @@ impl TestServer {
         assert_eq!(names, String::from_utf8(other.succeed("ls --all", b"").await).unwrap());
         let reads = names.lines().flat_map(|name| {
             let read = |offset| format!("GET {name}?offset={offset}&state_offsets=false");
-            [format!("HEAD {name}"), read("-1"), read("snapshot")]
+            [format!("HEAD {name}"), read("-1&tail=100000"), read("snapshot")]
         });
         for line in reads.chain(["GET /chat".into(), "GET /empty".into()]) {
             let (ours, theirs) = (self.http(&line, "").await, other.http(&line, "").await);
@@ -206,7 +207,10 @@ fn lost_responses_duplicate_nothing_and_a_repeat_reads_no_data() {
         let lose_every_other = async |number: usize, _: &mut String| [Delivery::Whole, Delivery::Lost][number % 2];
         let first = run_intercepted(server, "copy a b", lose_every_other).await;
         assert_eq!(first.code, 0, "{}", first.err);
-        assert_eq!(server.http("GET a", "").await, server.http("GET b", "").await);
+        assert_eq!(
+            server.http("GET a?tail=100000", "").await,
+            server.http("GET b?tail=100000", "").await
+        );
         let second = run_intercepted(server, "copy a b", async |_, head| {
             assert!(head.starts_with("GET") && !head.contains("snapshot=true"), "{head}");
             assert!(!head.contains("/copy/a?") || head.contains("offset=6&"), "{head}");

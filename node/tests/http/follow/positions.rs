@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     access::{WRITER, ask, jwt, rules, with_rules},
-    server::{Server, TEXT, code, with_config, with_server},
+    server::{Server, TEXT, code, parsed, with_config, with_server},
 };
 
 /// The stream of each item, with its data or its error.
@@ -133,7 +133,7 @@ fn a_prefix_ends_where_its_positions_would_not_fit_into_a_request() {
             create(number).await;
         }
         let mut body = json!({ "prefix": "s/" });
-        let mut follower = Follower::track(server, "offset=now&offsets=qualified", &body, "").await;
+        let mut follower = Follower::track(server, "offset=now", &body, "").await;
         for item in follower.event().await {
             body["streams"][item["stream"].as_str().expect("a name")] = item["streamNextOffset"].clone();
         }
@@ -271,10 +271,11 @@ fn a_snapshot_is_never_omitted_silently() {
             let mut follower = Follower::track(server, query, &json!({ "streams": { "a": position } }), "").await;
             let items = follower.until(|item| item["upToDate"] == true).await;
             let (first, last) = (&items[0], &items[items.len() - 1]);
-            json!([first["snapshotOffset"], first["snapshot"], first["error"], last["data"]])
+            let found = json!([first["snapshotOffset"], first["snapshot"], first["error"], last["data"]]);
+            parsed(found.to_string())
         };
         for (query, position, expected) in [
-            ("", "-1", json!([offset(4), null, null, [2, 3, 4]])),
+            ("", "-1", json!([offset(4), null, "offset_trimmed", [2, 3, 4]])),
             ("", "0", json!([offset(4), null, "offset_trimmed", [2, 3, 4]])),
             ("offset=snapshot", "-1", json!([offset(4), true, null, [3, 4]])),
             ("offset=snapshot", "0", json!([offset(4), true, null, [3, 4]])),

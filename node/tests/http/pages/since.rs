@@ -1,5 +1,6 @@
 //! Reads that start at a time.
 
+use crate::server::parsed;
 use net::rng::RngSource;
 use rand::RngExt as _;
 
@@ -71,7 +72,7 @@ fn since_finds_the_first_record_although_times_decrease_at_a_fork() {
                 fixture.append(&mut fork, &["3"]).await;
             }
             let enveloped = fixture.get(&fork, "envelope=true").await;
-            let envelopes: serde_json::Value = serde_json::from_slice(enveloped.body()).expect("JSON");
+            let envelopes = parsed(enveloped.body());
             assert_eq!(envelopes, fork.envelopes(0, fork.tail()));
             for (since_ms, record) in [(0, 0), (150, 1), (450, 1), (500, 1), (501, 6), (601, 7)] {
                 assert_eq!(
@@ -130,7 +131,7 @@ fn records_from_before_the_upgrade_have_no_time_and_are_never_skipped() {
                     );
                 }
                 let enveloped = fixture.get(&busy, "envelope=true").await;
-                let envelopes: serde_json::Value = serde_json::from_slice(enveloped.body()).expect("JSON");
+                let envelopes = parsed(enveloped.body());
                 assert_eq!(envelopes, busy.envelopes(0, busy.tail()));
             }
         },

@@ -122,7 +122,7 @@ async fn check_text(cluster: &TestCluster, writer: &Server, url: &str) {
         ("offset=4", "two three"),
         ("offset=13", ""),
         ("offset=now", ""),
-        ("offset=4&offsets=qualified", "two three"),
+        ("offset=4", "two three"),
         ("offset=4&live=long-poll", "two three"),
         ("tail=2", "two three"),
         ("tail=1&before=8", "two "),
@@ -192,7 +192,8 @@ async fn check_snapshots(cluster: &TestCluster, writer: &Server, path: &str) {
 
     expect(writer, 204, "PUT", &format!("{url}/retention/3"), &[], b"").await;
     agreed(cluster, 410, "GET", &format!("{url}?offset=0"), &[]).await;
-    assert_eq!(agreed_body(cluster, &url).await, "def");
+    agreed(cluster, 410, "GET", &url, &[]).await;
+    assert_eq!(agreed_body(cluster, &format!("{url}?offset=3")).await, "def");
     expect(writer, 204, "PATCH", &url, &[("stream-retention-age", "3600")], b"").await;
     let metadata = agreed(cluster, 200, "HEAD", &url, &[]).await;
     assert_eq!(header(metadata.headers(), "stream-retention-age"), "3600");

@@ -85,12 +85,7 @@ fn inherited_data_is_pending_unless_forks_start_at_their_offset() {
 #[test]
 fn each_incarnation_has_its_own_start_and_a_seek_reaches_inherited_data() {
     with_server(async |server: &Server| {
-        subscribe(
-            server,
-            "s",
-            json!({ "streams": ["chat/empty"], "fork_start": "fork_offset" }),
-        )
-        .await;
+        subscribe(server, "s", json!({ "streams": ["chat/empty"] })).await;
         create_forks(server).await;
         assert_eq!(claim(server, "s", "w").await.outcome(), (409, "NO_PENDING_WORK"));
         let seek = json!({ "stream": "chat/empty", "offset": offset(0) });

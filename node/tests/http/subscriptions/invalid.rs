@@ -104,13 +104,16 @@ fn the_error_for_an_invalid_field_names_it() {
 }
 
 #[test]
-fn a_pattern_that_is_probably_a_mistake_is_created_with_a_warning() {
+fn a_pattern_that_cannot_match_is_rejected_and_a_doubtful_one_has_a_warning() {
     with_server(async |server: &Server| {
-        let created = subscribe(server, "s", json!({ "pattern": "orders/order-*" })).await;
+        let hopeless = call(server, "PUT", "s", &pull_wake(json!({ "pattern": "orders/order-*" }))).await;
+        assert_eq!(hopeless.outcome(), (400, "INVALID_REQUEST"));
+        assert!(hopeless.body.to_string().contains("orders/*"), "{hopeless:?}");
+        let created = subscribe(server, "s", json!({ "pattern": "orders" })).await;
         assert!(
             created["warnings"][0]
                 .as_str()
-                .is_some_and(|text| text.ends_with(r#"Write "orders/*""#)),
+                .is_some_and(|text| text.ends_with(r#"Write "orders/**""#)),
             "{created}"
         );
         assert_eq!(

@@ -34,7 +34,6 @@ fn an_append_causes_a_wake_event_that_one_worker_claims() {
         let lease = claim(server, "s", "first").await.expect(200);
         let stream = json!({
             "path": "chat/a", "link_type": "glob", "acked_offset": offset(0), "tail_offset": offset(5), "has_pending": true,
-            "incarnation": header(server.call("HEAD", "chat/a", &[], b"").await.headers(), "stream-incarnation"),
             "attempt": 1,
         });
         assert_eq!(lease["streams"], json!([stream]));
@@ -173,7 +172,8 @@ fn an_acknowledgement_takes_the_offsets_of_a_read_but_none_inside_a_message() {
             .await
             .expect(201);
         let lease = claim(server, "s", "w").await.expect(200);
-        let token = lease["streams"][0]["incarnation"].as_str().expect("a token");
+        let head = server.call("HEAD", "chat/a", &[], b"").await;
+        let token = header(head.headers(), "stream-incarnation");
         for (text, status, cursor) in [
             ("-1".to_owned(), 200, 0),
             (offset(2), 409, 0),

@@ -41,7 +41,7 @@ impl Receiver {
         Webhook {
             connection,
             signature: header("webhook-signature").to_owned(),
-            body: serde_json::from_slice(&bytes).expect("JSON"),
+            body: crate::server::parsed(&bytes),
             bytes,
         }
     }

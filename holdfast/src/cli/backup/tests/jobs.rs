@@ -169,7 +169,7 @@ async fn undo_after_response(site: &Rc<Site>, body: serde_json::Value) -> serde_
     site.extract("orders/", since).await.unwrap();
     let subscription = site.http(&format!("GET {SUBSCRIPTION}"), "").await;
     receiver.accept().await.unwrap();
-    subscription["streams"][0]["acked_offset"].clone()
+    node_testkit::server::parsed(subscription.to_string())["streams"][0]["acked_offset"].clone()
 }
 
 #[test]

@@ -248,11 +248,7 @@ impl Site {
     async fn finish(&self, wake: &Value) -> Vec<String> {
         let streams = wake["streams"].as_array().unwrap().iter();
         let pending = streams.filter(|stream| stream["has_pending"] == true);
-        // As the client packages do, the worker qualifies its offsets with the incarnation.
-        let ack = |stream: &Value| {
-            let [offset, token] = ["tail_offset", "incarnation"].map(|key| stream[key].as_str().unwrap());
-            json!({ "stream": stream["path"], "offset": format!("{offset}~{token}") })
-        };
+        let ack = |stream: &Value| json!({ "stream": stream["path"], "offset": stream["tail_offset"] });
         let acks: Value = pending.clone().map(ack).collect();
         let body = json!({ "wake_id": wake["wake_id"], "generation": wake["generation"], "acks": acks, "done": true });
         let (path, token) = (
@@ -265,8 +261,8 @@ impl Site {
             .await;
         assert_eq!(response.status(), 200, "{response:?}");
         let job = |stream: &Value| {
-            let [from, to] =
-                ["acked_offset", "tail_offset"].map(|key| stream[key].as_str().unwrap().parse::<u64>().unwrap());
+            let [from, to] = ["acked_offset", "tail_offset"]
+                .map(|key| node::stream::byte_offset(stream[key].as_str().unwrap()).unwrap());
             format!("{} {from}..{to}", stream["path"].as_str().unwrap())
         };
         pending.map(job).collect()

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response, request::Builder};
 use node::config::OnSnapshot;
+use node_testkit::server::{parsed, positions};
 use serde_json::{Value, json};
 
 use super::{Output, TestServer, run_command, with_configured_server, with_server};
@@ -48,7 +49,7 @@ impl<'a> Stream<'a> {
     }
 
     async fn info(&self) -> Value {
-        serde_json::from_slice(&self.run("info --json", "").await).unwrap()
+        parsed(self.run("info --json", "").await)
     }
 
     async fn call(&self, request: Builder, route: &str, offset: &str, body: &str) -> Result<Response<Bytes>, Failure> {
@@ -96,7 +97,10 @@ impl<'a> Stream<'a> {
         let finished = self.server.run(&line, b"").await;
         let error: Value = serde_json::from_str(&finished.err).unwrap();
         assert_eq!((finished.code, &error["code"]), (1, &code.into()), "{error}");
-        assert!(error["message"].as_str().unwrap().contains(reason), "{error}");
+        assert!(
+            positions(error["message"].as_str().unwrap()).contains(reason),
+            "{error}"
+        );
         assert_eq!(self.info().await, before);
     }
 }

@@ -99,7 +99,10 @@ fn a_server_without_the_copy_route_is_read_and_written_as_by_any_client() {
             };
             let err = run_intercepted(server, "copy a b", hide).await.err;
             assert!(err.contains(summary) && err.contains("are omitted"), "{err}");
-            assert_eq!(server.http("GET a", "").await, server.http("GET b", "").await);
+            assert_eq!(
+                server.http("GET a?tail=100000", "").await,
+                server.http("GET b?tail=100000", "").await
+            );
         }
         server
             .expect("copy a b", b"", 0, "data that an earlier run has copied")

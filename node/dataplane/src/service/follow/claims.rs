@@ -35,15 +35,21 @@ impl Follower {
         (streams * STREAM_BYTES + positions * POSITION_FACTOR + self.read_bytes).saturating_sub(FREE_BYTES)
     }
 
+    /// Whether it must wait before it may hold so many listed streams.
+    pub(super) fn lacks_turn(&self, listed: usize) -> bool {
+        listed > self.limit() && self.claims.turn.amount() == 0
+    }
+
+    pub(super) async fn await_turn(&mut self) -> Result<(), FollowError> {
+        let deadline = self.deadline();
+        let turn = self.claims.turn.wait_for(1, deadline).await;
+        turn.map_err(|_| FollowError::NoMemory)
+    }
+
     /// Claims the memory for `listed` further streams, whose positions have `listed_bytes`.
     pub(super) async fn claim_memory(&mut self, listed: usize, listed_bytes: usize) -> Result<(), FollowError> {
-        if listed > self.limit() {
-            let deadline = self.deadline();
-            self.claims
-                .turn
-                .wait_for(1, deadline)
-                .await
-                .map_err(|_| FollowError::NoMemory)?;
+        if self.lacks_turn(listed) {
+            self.await_turn().await?;
         }
         let bytes = self.memory(listed, listed_bytes).max(self.claims.memory.amount());
         self.claims

@@ -150,6 +150,12 @@ impl Follower {
             if exempts_closed && bytes > POSITIONS_BYTES_MAX {
                 return Err(FollowError::TooManyPositions);
             }
+            if self.lacks_turn(found.len()) {
+                // Any number of followers may wait, and no budget covers what they hold.
+                (found, counted, bytes, listing.after) = (Found::new(), 0, 0, None);
+                self.await_turn().await?;
+                continue;
+            }
             self.claim_memory(found.len(), bytes).await?;
             if !page.has_more {
                 break;

@@ -42,7 +42,7 @@ fn the_archive_of_each_release_is_imported_and_updated() {
     for version in [1, 2] {
         with_server(async |server| {
             import(server, golden(version)).await;
-            assert_eq!(call(server, "GET chat/a", "").await, json!([3, 44]));
+            assert_eq!(call(server, "GET chat/a?offset=4", "").await, json!([3, 44]));
             assert_eq!(call(server, "GET /v1/snapshot/chat/a?offset=6", "").await, "state");
             assert_eq!(
                 header(send(server, "HEAD chat/b", "").await.headers(), "stream-closed"),

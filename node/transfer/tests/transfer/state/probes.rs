@@ -8,7 +8,7 @@ use node::{
     ids::GroupId,
     stream::{StreamName, StreamRow, group_of},
 };
-use node_testkit::server::{Server, header};
+use node_testkit::server::{Server, header, positions};
 use node_transfer::state::{Effect, Kind};
 use serde_json::{Value, json};
 
@@ -40,7 +40,7 @@ async fn probe(server: &Server, kind: Kind) -> Value {
                 "stream-next-offset",
             ])
             .await,
-            list(join_all(STREAMS.map(|stream| get(server, stream))).await),
+            list(join_all(STREAMS.map(async |stream| get(server, &format!("{stream}?tail=100")).await)).await),
         ]),
         Kind::CommitTimes => list([
             each(&get(server, "chat/log?envelope=true").await, &["time"]),
@@ -174,7 +174,9 @@ async fn get(server: &Server, path: &str) -> Value {
     let response = send(server, &format!("GET {path}"), "").await;
     match response.status().as_u16() {
         200 => {
-            serde_json::from_slice(response.body()).unwrap_or_else(|_| String::from_utf8_lossy(response.body()).into())
+            // Tokens have a row of their own.
+            let text = positions(response.body());
+            serde_json::from_str(&text).unwrap_or_else(|_| text.into())
         }
         404 | 410 => Value::Null,
         _ => panic!("{path}: {response:?}"),
@@ -191,7 +193,7 @@ async fn headers(server: &Server, path: &str, names: &[&str]) -> Value {
             .to_str()
             .ok()
     };
-    list(names.iter().map(|name| json!(value(name))))
+    list(names.iter().map(|name| json!(value(name).map(positions))))
 }
 
 /// Whether an append gets the status of a rejection or a duplicate.

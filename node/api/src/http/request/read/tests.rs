@@ -167,7 +167,6 @@ fn an_invalid_parameter_is_named_in_the_error() {
         ("since=yesterday", "bad_query", "since"),
         ("since=2026-12-01", "bad_query", "since"),
         ("envelope=1", "bad_query", "envelope"),
-        ("offsets=long", "bad_query", "offsets"),
         ("before=x", "bad_offset", "before"),
         ("before=-1", "bad_offset", "before"),
         ("before=5~1", "bad_offset", "before"),
@@ -205,7 +204,7 @@ fn every_token_of_a_request_is_kept_for_the_check() {
     );
     assert_eq!(tokens(&format!("{query}&before={id}"), &[]), [one, other]);
     let resumed = tokens(&format!("{query}&live=sse"), &[("last-event-id", id.as_bytes())]);
-    assert_eq!(resumed, [one, other]);
+    assert_eq!(resumed, [other], "the id replaces the offset");
     let invalid = parse("", &[("stream-incarnation", b"5")]);
     assert_eq!(invalid.expect_err("an error").code, "bad_header");
 }
