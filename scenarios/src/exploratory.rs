@@ -139,6 +139,7 @@ scenarios! {
     "damaged-recovery": "a recovery rebuilds a directory whose journal is truncated, and keeps the old one";
     "corrupt-recovery": "a forced recovery, in some seeds from two directories with different corrupt records";
     "redeployment": "a renamed bootstrap node starts behind the Service of the cluster, and a node loses its access rules";
+    "cut-off-readers": "a node with live readers loses its peers";
     "needless-recovery": "a cluster that has lost nothing is recovered, also from a flaky disk, and a member loses a small file";
     "copied-directory": "copies of the directory of a single node are started beside it, and in its place";
     "lost-rules": "protected data comes back on a node without access rules, by a restart, a join or a restore";

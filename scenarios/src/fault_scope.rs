@@ -138,6 +138,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::RestartEmpty
         | Fault::ForceRecovery(_)
         | Fault::RecoverDamaged(_)
+        | Fault::CutOffReaders(_)
         | Fault::RecoverNeedlessly(_)
         | Fault::LoseSmallFile(_)
         | Fault::StartCopy

@@ -4,7 +4,6 @@ use std::{io::Read as _, time::Duration};
 
 use net::rng::RngSource;
 use node::config::Config;
-use serde_json::Value;
 
 use crate::{
     live::Events,
@@ -161,7 +160,7 @@ fn live_readers_with_and_without_envelopes_get_their_own_events() {
                 for (events, is_enveloped) in &mut readers {
                     let expected = match is_enveloped {
                         true => model.envelopes(start, model.tail()),
-                        false => parsed(&model.body(start, model.tail())),
+                        false => parsed(model.body(start, model.tail())),
                     };
                     assert!(
                         parsed(events.data_and_control().await.0.as_bytes()) == expected,

@@ -656,7 +656,10 @@ mod tests {
     }
 
     fn wake(generation: u64, attempt: u64) -> Value {
-        let link = Link { incarnation: "7".into(), ..Link::default() };
+        let link = Link {
+            incarnation: "7".into(),
+            ..Link::default()
+        };
         let mut stream = json!({ "tail_offset": link.printed(4), "has_pending": true });
         merge(&mut stream, link.entry("a"));
         stream["attempt"] = attempt.into();

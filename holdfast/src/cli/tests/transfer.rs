@@ -242,7 +242,7 @@ fn concurrent_changes_restart_or_stop_a_copy() {
             Delivery::Whole
         });
         assert!(raced.await.err.contains("another client changed"));
-        assert_eq!(server.succeed("read c", b"").await, b"else");
+        assert_eq!(server.succeed("read c -n 1", b"").await, b"else");
     });
 }
 

@@ -13,10 +13,10 @@ use super::{Property, Target};
 use crate::cluster::Cluster;
 use crate::cluster::load::{greedy, overload};
 use crate::cluster::operator::procedures::{
-    admin_drill, availability, configuration, copied_directory, corrupt_index, corrupt_object, empty_nodes, impairment,
-    impeded_join, inspection, lost_rules, membership, mistakes, needless_recovery, neighbour, older_copy, other_store,
-    outage, quarantine, readiness, recovery, redeployment, second_history, self_repair, slow_network, stalled_duties,
-    strangers, tiering, timeouts, vanished_objects,
+    admin_drill, availability, configuration, copied_directory, corrupt_index, corrupt_object, cut_off_readers,
+    empty_nodes, impairment, impeded_join, inspection, lost_rules, membership, mistakes, needless_recovery, neighbour,
+    older_copy, other_store, outage, quarantine, readiness, recovery, redeployment, second_history, self_repair,
+    slow_network, stalled_duties, strangers, tiering, timeouts, vanished_objects,
 };
 use crate::cluster::operator::{admin_http, moves, operations};
 use crate::cluster::store_access::Denied;
@@ -496,6 +496,10 @@ faults! { |cluster|
     /// All nodes stop, and this one is recovered although nothing is lost, also from a disk with passing read errors.
     RecoverNeedlessly(target: Target) = "recover-needlessly", healed by NOTHING, Procedure
         => cluster.operator().queue("recover needlessly", |it| needless_recovery::recover_needlessly(it, target.clone()));
+
+    /// The node is partitioned from its peers while it has live readers, whose responses must end.
+    CutOffReaders(target: Target) = "cut-off-readers", healed by NOTHING, Procedure
+        => cluster.operator().queue("cut off readers", |it| cut_off_readers::cut_off_readers(it, target.clone()));
 
     /// A member loses the file `identity` or `starts`, and must be rebuilt without an operator.
     LoseSmallFile(target: Target) = "lose-small-file", healed by NOTHING, Procedure

@@ -139,7 +139,7 @@ fn a_compaction_continues_from_the_previous_one_and_reports_what_it_did() {
             "ended": "compacted", "url": format!("http://{}/v1/stream/app/a/b", server.config.server.listen),
             "events": 1, "entities": 1, "snapshot_bytes": 67, "snapshot_offset": tail, "earliest_offset": tail,
         });
-        assert_eq!(serde_json::from_slice::<Value>(&report).unwrap(), expected);
+        assert_eq!(parsed(report), expected);
         assert_eq!(stream.snapshot().await, json!([write("a", 3)]).to_string());
     });
 }

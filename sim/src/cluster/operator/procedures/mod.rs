@@ -6,6 +6,7 @@ pub(crate) mod configuration;
 pub(crate) mod copied_directory;
 pub(crate) mod corrupt_index;
 pub(crate) mod corrupt_object;
+pub(crate) mod cut_off_readers;
 pub(crate) mod empty_nodes;
 pub(crate) mod impairment;
 pub(crate) mod impeded_join;
