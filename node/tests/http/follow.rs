@@ -232,9 +232,12 @@ fn reading_continues_after_trimmed_data() {
             );
             assert_eq!(behind.event().await, rest);
         }
-        let mut first = rest;
-        first[0]["snapshotOffset"] = offset(5).into();
-        assert_eq!(Follower::open(server, "stream=s&offset=-1").await.event().await, first);
+        let mut omitted = trimmed;
+        omitted["offset"] = at(0, &token).into();
+        assert_eq!(
+            Follower::open(server, "stream=s&offset=-1").await.event().await,
+            [omitted]
+        );
     });
 }
 

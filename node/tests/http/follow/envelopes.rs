@@ -6,7 +6,7 @@ use net::rt;
 use node::{config::Config, server::Environment, timestamp};
 use serde_json::{Value, json};
 
-use super::{JSON, change, client::Follower, item, offset, put};
+use super::{JSON, change, client::Follower, item, put};
 use crate::{
     doubles::FaultyIndex,
     server::{TEXT, environment, with_config, with_environment},
@@ -16,7 +16,11 @@ use crate::{
 fn expand(item: &Value) -> Vec<Value> {
     let [data, sizes, times] = ["data", "sizes", "times"].map(|name| item[name].as_array().expect(name));
     assert_eq!((sizes.len(), times.len()), (data.len(), data.len()));
-    let mut at: u64 = item["offset"].as_str().expect("an offset").parse().expect("digits");
+    let (start, token) = item["offset"]
+        .as_str()
+        .and_then(|it| it.split_once('~'))
+        .expect("an offset");
+    let (mut at, offset) = (start.parse::<u64>().expect("digits"), |at| super::at(at, token));
     let (mut time_ms, mut envelopes) = (0, Vec::new());
     for ((value, size), delta) in data.iter().zip(sizes).zip(times) {
         let next = at + size.as_u64().expect("a size");

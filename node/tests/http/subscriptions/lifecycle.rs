@@ -14,7 +14,7 @@ fn a_put_creates_or_confirms_the_normalized_configuration() {
             "id": "mail", "subscription_id": "mail", "type": "pull-wake", "pattern": "chat/*",
             "streams": [link("b", "explicit", 0), link("logs/a", "explicit", 0)],
             "wake_stream": WAKE_STREAM, "lease_ttl_ms": 30_000, "created_at": created["created_at"], "status": "active",
-            "description": "<mail>", "next_cursor": null, "has_more": false,
+            "description": "<mail>", "fork_start": "fork_offset", "next_cursor": null, "has_more": false,
         });
         assert_eq!(created, expected);
         assert_eq!(describe(server, "mail").await, expected);

@@ -49,7 +49,12 @@ fn the_archive_of_each_release_is_imported_and_updated() {
                 "true"
             );
             let jobs = call(server, "GET __ds/subscriptions/jobs", "").await;
-            assert_eq!(jobs["streams"][0]["acked_offset"], format!("{:020}", 6));
+            assert_eq!(
+                jobs["streams"][0]["acked_offset"]
+                    .as_str()
+                    .and_then(node::stream::byte_offset),
+                Some(6)
+            );
             let fenced = send(server, "POST chat/a producer-id=p producer-epoch=4 producer-seq=0", "5").await;
             assert_eq!(fenced.status(), if version == 1 { 200 } else { 403 });
 
