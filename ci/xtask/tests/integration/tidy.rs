@@ -26,7 +26,7 @@ use ci::shell::{Shell, root};
 /// Each crate outside of `node` with the crates that it may depend on.
 const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("storage", &[]),
-    ("storage/rocks", &["storage", "ci/build/compilers"]),
+    ("storage/rocks", &["net", "storage", "ci/build/compilers"]),
     ("storage/s3", &["storage"]),
     ("net", &["net/testkit"]),
     ("net/testkit", &["net"]),

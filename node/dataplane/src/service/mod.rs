@@ -12,7 +12,7 @@
 //! | `early_appends`, `upload_ahead` | appends that overtook their predecessor; large bodies that bypass the log |
 //! | `claim_order` | imports that must not follow a client's claim |
 //! | `reader`, `read`, `fork_chain` | plans reads, and fetches their bytes |
-//! | `expected` | the incarnation that a request expects; the offsets that forks and copies inherit |
+//! | `expected`, `inheritance` | the incarnation that a request expects; the offsets that forks and copies inherit |
 //! | `window` | `tail`, `before` and `since`: which records a read covers |
 //! | `copy` | reads a stream with its appends and producers, without any effect |
 //! | `follow` | one reader of many streams |
@@ -50,6 +50,7 @@ pub mod follow;
 mod fork_chain;
 pub mod forks;
 mod free_space;
+mod inheritance;
 mod keep_alive;
 pub mod leaders;
 pub mod leftovers;

@@ -5,8 +5,19 @@ use std::collections::BTreeMap;
 use node_model::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{layout::Layout, object_stores::StoreName, shared_settings::SharedSettings, starts::Start};
+use super::{layout::Layout, object_stores::StoreName, shared_settings::SharedSettings};
 use crate::identity::{Exclusion, Profile, Restore, UniqueId};
+
+/// A start of a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Start {
+    /// How many there were, this one included.
+    pub(super) count: u64,
+    /// Random.
+    pub(super) token: u64,
+    /// The token of the start before.
+    pub(super) former: u64,
+}
 
 /// Each field has its own reader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

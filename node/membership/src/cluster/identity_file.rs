@@ -18,7 +18,6 @@ use super::{
     MembershipSettings,
     layout::Layout,
     rejection::Rejection,
-    startup::Peer,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
 use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestorePlan, RestoredCluster, UniqueId};
@@ -247,22 +246,6 @@ impl Identity {
             restore_plan: None,
             layout: None,
         }
-    }
-
-    /// This unused identity as a member of the cluster of a peer, if the peer's record has its directory.
-    pub(super) fn as_member_beside(&self, peer: &Peer) -> Option<Self> {
-        let record = peer.hello.bootstrap.clone().filter(|_| self.bootstrap.is_none())?;
-        let member_id = record.member_with(self.data)?;
-        Some(Self {
-            member_id,
-            groups: peer.hello.groups,
-            restore: peer.extension.restore,
-            layout: peer.extension.layout.clone().filter(|_| member_id.epoch() == 0),
-            bootstrap: Some(record),
-            bootstrapped: true,
-            refill: None,
-            ..self.clone()
-        })
     }
 
     /// Whether its cluster has other members.

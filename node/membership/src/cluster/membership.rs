@@ -23,6 +23,7 @@ use tokio::sync::{Notify, OnceCell};
 
 use super::{
     MembershipSettings,
+    extension::Start,
     identity_file::{Identity, IdentityError, is_rebuilding},
     join_requests::Admission,
     location::Location,
@@ -30,7 +31,7 @@ use super::{
     object_stores::StoreName,
     promises::Promises,
     shared_settings::SharedSettings,
-    starts::{Start, Starts},
+    starts::Starts,
     startup::{Data, Directory, Peer, Responses, Step, decide, row_of},
     witnesses::Witnesses,
 };

@@ -17,7 +17,7 @@ use node_model::stream::LOG_FORMAT_HISTORY;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
-use super::{identity_file::Identity, text_file::TextFile};
+use super::{extension::Start, identity_file::Identity, text_file::TextFile};
 use crate::identity::UniqueId;
 
 /// The name of the file.
@@ -28,17 +28,6 @@ pub(super) const FILE: TextFile = TextFile {
     magic: "holdfast starts ",
     version: 1,
 };
-
-/// A start of a node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Start {
-    /// How many there were, this one included.
-    pub(super) count: u64,
-    /// Random.
-    pub(super) token: u64,
-    /// The token of the start before.
-    pub(super) former: u64,
-}
 
 impl Start {
     /// Whether a node that showed `known` may show this one later.

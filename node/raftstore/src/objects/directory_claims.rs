@@ -87,7 +87,7 @@ impl Store {
     /// # Errors
     /// When it is unknown whether it is stored.
     pub async fn put_claim(&self, chain: &ClaimChain, number: u64, start: u64) -> Result<bool, StoreError> {
-        *self.own_claim.acquire() = Some((chain.clone(), number));
+        *self.own_claim.acquire() = Some((chain.prefix.clone(), number));
         let until = Instant::now() + self.options.patience;
         if self
             .put_unowned(&chain.key_of(number), &packed(CLAIM, &start), until)
@@ -105,7 +105,7 @@ impl Store {
     /// Stops all changes of objects if these names show that a copy of this node's directory has taken over.
     pub(super) fn check_own_claim(&self, names: &[String]) {
         let own = self.own_claim.acquire().clone();
-        if own.is_some_and(|(chain, own)| chain.numbers_in(names).any(|number| number > own)) {
+        if own.is_some_and(|(prefix, own)| ClaimChain { prefix }.numbers_in(names).any(|number| number > own)) {
             self.set_verified(false);
         }
     }

@@ -24,7 +24,6 @@ use tokio::sync::Semaphore;
 use super::audit::{Audit, ObjectAudit};
 use super::claim::OwnershipClaim;
 use super::damage::{KnownDamage, WHOLE};
-use super::directory_claims::ClaimChain;
 use super::disk_cache::DiskCache;
 use super::envelope::{BadObject, HEADER_BYTES, Kind, decode_head};
 use super::error::ColdReadError;
@@ -161,7 +160,7 @@ pub struct Store {
     /// The claim that is made before the first upload, if clusters are restored from here.
     pub(crate) ownership_claim: Option<OwnershipClaim>,
     /// The number of the last claim that this process has attempted for its directory.
-    pub(super) own_claim: Mutex<Option<(ClaimChain, u64)>>,
+    pub(super) own_claim: Mutex<Option<(String, u64)>>,
     pub(super) requests: Requests,
     /// Whether it is in the data directory of this node.
     is_local: bool,

@@ -4,12 +4,10 @@
 //! once its replicas have changed. So a copy finds a claim that it does not know, unless it is as recent as its original. Then
 //! the original may still run, which its heartbeats show.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use node_membership::cluster::ClusterMembership;
-use node_model::ids::MemberId;
 use node_raftstore::objects::{ClaimChain, LastClaim, Store, StoreError, is_running};
 
 /// Why a directory has not claimed its object store.
@@ -128,13 +126,4 @@ impl Custody {
             }
         }
     }
-}
-
-/// The members of a poll that have claimed the store, with this one. Two copies of a cluster cannot both have a quorum of them.
-pub(super) fn claimants<'a>(
-    responses: impl IntoIterator<Item = (&'a MemberId, &'a super::Response)>,
-    own: MemberId,
-) -> BTreeSet<MemberId> {
-    let claimed = responses.into_iter().filter(|(_, it)| it.can_tell() && !it.lacks_claim);
-    claimed.map(|(member, _)| *member).chain([own]).collect()
 }

@@ -309,7 +309,7 @@ impl StoreCheck {
         };
         let has_store = |it: &Response| it.search == Search::Found && it.standing == Standing::Verified;
         let is_vouched = responses.iter().any(|(member, it)| *member != own && has_store(it));
-        let claimants = custody::claimants(&responses, own);
+        let claimants = claimants(&responses, own);
 
         let poll = poll_of(responses);
         let state = poll.own_state(is_quorum(&can_tell), awaited);
@@ -435,6 +435,15 @@ impl StoreCheck {
 
 fn poll_of(responses: BTreeMap<MemberId, Response>) -> Poll {
     Poll(responses.into_iter().map(|(member, it)| (member.node(), it)).collect())
+}
+
+/// The members of a poll that have claimed the store, with this one. Two copies of a cluster cannot both have a quorum of them.
+fn claimants<'a>(
+    responses: impl IntoIterator<Item = (&'a MemberId, &'a Response)>,
+    own: MemberId,
+) -> BTreeSet<MemberId> {
+    let claimed = responses.into_iter().filter(|(_, it)| it.can_tell() && !it.lacks_claim);
+    claimed.map(|(member, _)| *member).chain([own]).collect()
 }
 
 #[cfg(test)]

@@ -57,6 +57,24 @@ pub(super) struct Peer {
     pub(super) extension: HelloExtension,
 }
 
+impl Identity {
+    /// This unused identity as a member of the cluster of a peer, if the peer's record has its directory.
+    pub(in crate::cluster) fn as_member_beside(&self, peer: &Peer) -> Option<Self> {
+        let record = peer.hello.bootstrap.clone().filter(|_| self.bootstrap.is_none())?;
+        let member_id = record.member_with(self.data)?;
+        Some(Self {
+            member_id,
+            groups: peer.hello.groups,
+            restore: peer.extension.restore,
+            layout: peer.extension.layout.clone().filter(|_| member_id.epoch() == 0),
+            bootstrap: Some(record),
+            bootstrapped: true,
+            refill: None,
+            ..self.clone()
+        })
+    }
+}
+
 /// What other nodes have responded.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Responses {
