@@ -9,11 +9,9 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use net::rt;
 use serde::{Deserialize, Serialize};
 use storage::disk::{Disk, FileIdentity};
 
-use super::ClusterMembership;
 use super::text_file::{TextFile, create_anew};
 use crate::identity::UniqueId;
 
@@ -34,16 +32,16 @@ pub(super) struct Location {
     /// [`FileIdentity::stored`] of this very file.
     file: Option<String>,
     /// Present from when a copy is noticed until a start has dealt with that: the origin of the recovery that it causes.
-    relocation: Option<UniqueId>,
+    pub(super) relocation: Option<UniqueId>,
     /// Who may still be using the object store under the last claim.
-    holder: Holder,
+    pub(super) holder: Holder,
     /// The last claim of each start, the oldest first. Each is recorded before it is attempted.
     claims: Vec<Claim>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Holder {
+pub(super) enum Holder {
     #[default]
     Nobody,
     /// A process that had locked the directory on this [mount](FileIdentity::mount). Whoever has that lock now has outlived it.
@@ -53,10 +51,10 @@ enum Holder {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Claim {
+pub(super) struct Claim {
     /// The token of the start.
-    start: u64,
-    number: u64,
+    pub(super) start: u64,
+    pub(super) number: u64,
 }
 
 impl Location {
@@ -96,13 +94,13 @@ impl Location {
     }
 
     /// Whether this directory has made a claim. `start` is `None` if that is unreadable.
-    fn has_made(&self, number: u64, start: Option<u64>) -> bool {
+    pub(super) fn has_made(&self, number: u64, start: Option<u64>) -> bool {
         let is_it = |claim: &Claim| claim.number >= number && start.is_none_or(|start| start == claim.start);
         self.claims.iter().any(is_it)
     }
 
     /// `stored` is the start of the store's last claim. It must stay known, however many attempts fail.
-    fn add(&mut self, claim: Claim, stored: Option<u64>) {
+    pub(super) fn add(&mut self, claim: Claim, stored: Option<u64>) {
         match self.claims.last_mut().filter(|last| last.start == claim.start) {
             Some(last) => last.number = last.number.max(claim.number),
             None => self.claims.push(claim),
@@ -113,7 +111,7 @@ impl Location {
     }
 
     /// Replaces the file, durably. `holds`: this process becomes the holder.
-    async fn write(mut self, disk: Arc<dyn Disk>, holds: bool) -> io::Result<Self> {
+    pub(super) async fn write(mut self, disk: Arc<dyn Disk>, holds: bool) -> io::Result<Self> {
         let file = create_anew(&*disk, FILE.new_name).await?;
         let identity = file.identity().await?;
         self.file = identity.as_ref().map(|it| it.stored.clone());
@@ -124,70 +122,6 @@ impl Location {
         file.sync().await?;
         FILE.commit(&*disk).await?;
         Ok(self)
-    }
-}
-
-impl ClusterMembership {
-    /// If this node has no peers, and its directory was copied since its last start: the origin of the forced recovery that
-    /// tells readers of that. The copy may lack writes that they have seen.
-    pub async fn relocation(&self) -> Option<UniqueId> {
-        let origin = self.0.location.lock().await.relocation;
-        origin.filter(|_| self.is_alone())
-    }
-
-    /// Whether this node is the only member of its cluster.
-    pub fn is_alone(&self) -> bool {
-        self.bootstrap_record().is_some_and(|record| record.members.len() == 1)
-    }
-
-    /// Whether this directory has made a claim of the object store, by its number and, if that is known, its start.
-    pub async fn has_made_claim(&self, number: u64, start: Option<u64>) -> bool {
-        self.0.location.lock().await.has_made(number, start)
-    }
-
-    /// Whether the process that has last claimed the object store for this directory may still run, with its original.
-    pub async fn may_run_elsewhere(&self) -> bool {
-        self.0.location.lock().await.holder == Holder::Unknown
-    }
-
-    /// Records the claim that this start is about to attempt. `stored` is the start of the last one in the store.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub async fn record_claim(&self, number: u64, stored: Option<u64>) -> io::Result<()> {
-        let start = self.start().token;
-        let add = |location: &mut Location| location.add(Claim { start, number }, stored);
-        self.change_location(add, true).await
-    }
-
-    /// Records that this process has stopped using the object store, so that the next one need not wait for its silence.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub async fn record_release(&self) -> io::Result<()> {
-        self.change_location(|it| it.holder = Holder::Nobody, false).await
-    }
-
-    /// Records that the directory is served where it is now.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub async fn record_location(&self) -> io::Result<()> {
-        self.change_location(|it| it.relocation = None, false).await
-    }
-
-    /// Completes even if the caller is dropped, so that no two changes write the file at once.
-    async fn change_location(&self, change: impl FnOnce(&mut Location), holds: bool) -> io::Result<()> {
-        let mut location = self.0.location.clone().lock_owned().await;
-        let (mut changed, disk) = (location.clone(), self.0.disk.clone());
-        change(&mut changed);
-        let writing = rt::spawn("location", async move {
-            *location = rt::offload(changed.write(disk, holds))
-                .await
-                .map_err(io::Error::other)??;
-            Ok(())
-        });
-        writing.await.map_err(io::Error::other)?
     }
 }
 

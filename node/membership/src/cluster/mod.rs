@@ -13,7 +13,7 @@
 //! | `identity_file`, `text_file`, `marker_file` | the file `identity` in the data directory; the form of such files; empty ones |
 //! | `revocations_file` | this node's copy of the revoked access tokens |
 //! | `starts` | tells a data directory from an older copy of it |
-//! | `location` | the same where no peer can; its claims of the object store |
+//! | `location`, `relocation` | the same where no peer can; its claims of the object store |
 //! | `protection` | keeps protected data from being served without access rules |
 //! | `plain_peers` | peers that do not authenticate, while a cluster adds its secret |
 //! | `handshake_result` | the rules by which a node accepts or rejects another one; pure |
@@ -63,6 +63,7 @@ pub mod protection;
 pub mod quarantine;
 mod recovery;
 mod rejection;
+mod relocation;
 mod revocations_file;
 pub mod roster;
 mod settings;
