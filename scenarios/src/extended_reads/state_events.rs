@@ -58,7 +58,9 @@ impl Target {
             let mut expected = message(kind, rest);
             if has_offsets && !matches!(kind, Kind::Other) {
                 let limit = if end <= self.cut { self.cut } else { u64::MAX };
-                expected["headers"]["offset"] = format!("{:020}", (end + rest * LEN).min(limit)).into();
+                let offset = read["headers"]["offset"].as_str().and_then(|it| it.split_once('~'));
+                let token = offset.map_or("TOKEN", |(_, token)| token);
+                expected["headers"]["offset"] = format!("{:020}~{token}", (end + rest * LEN).min(limit)).into();
             }
             if *read != expected {
                 return Err(format!("the message that ends at {end} is {read}, expected {expected}"));

@@ -252,21 +252,23 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     let first_era = promised_ms.map_or(0, |_| era_at(cluster, at_ms.unwrap_or(now_ms)));
     let (config, mut target) = restore_arguments(cluster, at_ms);
     let files = BackupFiles::among(target.cluster.map_or(0, |id| id.0), store.objects().keys());
-    let mut source = store.clone();
+    let (mut source, mut common_ms) = (store.clone(), None);
     if at_ms.is_none() {
         let scratch = cluster.scratch();
         let verified = Box::pin(verify(&config, scratch, store.mount(), target, false, &mut ())).await?;
         if !verified.problems.is_empty() {
             return Err(format!("the verification of an intact backup finds {:?}", verified.problems).into());
         }
-        source = cluster.empty_store();
+        (source, common_ms) = (cluster.empty_store(), verified.found.common_ms);
         let (disk, request) = (cluster.scratch().disk, restore_request(cluster, target, to_ms));
         prepare_clone(&config, disk, store.mount(), source.mount(), request, &mut ()).await?;
         target = Target::default();
     }
+    // A restore of the latest backup must be that to its common time.
+    let as_of_ms = at_ms.or(common_ms);
     let is_in_gap = |group| {
         let mut own = gaps.iter().filter(|(of, _)| *of == group);
-        own.any(|(_, (from_ms, to_ms))| at_ms.is_some_and(|at_ms| (*from_ms..*to_ms).contains(&at_ms)))
+        own.any(|(_, (from_ms, to_ms))| as_of_ms.is_some_and(|at_ms| (*from_ms..*to_ms).contains(&at_ms)))
     };
     let restored = match replay(cluster, &source, target).await {
         Err(RestoreError::Gap { group, .. }) if is_in_gap(group) => return Ok(()),
@@ -280,7 +282,7 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     // The chain is that of the last era. A gap may begin with entries that have the time of their predecessor.
     let has_chain = |group| first_era == era && !is_in_gap(group);
     let backed_up = |group| files.chain(group).end().filter(|_| has_chain(group));
-    let compared = compare(cluster, &restored, backed_up, first_era..=era).await;
+    let compared = compare(cluster, &restored, as_of_ms.unwrap_or(u64::MAX), backed_up, first_era..=era).await;
     restored.groups.shutdown().await;
     compared.map_err(|error| format!("restore to {at_ms:?}: {error}").into())
 }
@@ -310,10 +312,10 @@ async fn period_in(cluster: &Cluster, store: &SimulatedColdStore) -> Checked<(u6
 async fn compare(
     cluster: &Cluster,
     restored: &Extraction,
+    at_ms: u64,
     backed_up: impl Fn(GroupId) -> Option<u64>,
     eras: RangeInclusive<usize>,
 ) -> Checked {
-    let at_ms = restored.found.at_ms.unwrap_or(u64::MAX);
     for end in &restored.found.groups {
         let (group, view) = (end.group, restored.groups.view(end.group));
         let state = state_of(&view, end.index)?;

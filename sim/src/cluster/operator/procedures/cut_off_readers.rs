@@ -8,7 +8,7 @@ use http::{Request, header::AUTHORIZATION};
 use net::{rt, serve::Client};
 
 use crate::cluster::access::USER;
-use crate::cluster::fault::Target;
+use crate::cluster::fault::{Fault, Target};
 use crate::cluster::operator::admin_http::send_from;
 use crate::cluster::operator::{Operator, Outcome, require};
 
@@ -51,9 +51,7 @@ pub(crate) async fn cut_off_readers(operator: Operator, target: Target) -> Outco
     });
     let reading = operator.engine().spawn_on(host, "live readers", join_all(reads));
     operator.sleep(CUT_AFTER).await;
-    for peer in operator.node_hosts().into_iter().filter(|peer| *peer != host) {
-        operator.links().cut(host, peer);
-    }
+    operator.perform(Fault::Isolate(Target::node(id)));
     for target in reading.await.into_iter().flatten().flatten() {
         operator.report(
             "live-reads-end",
