@@ -118,7 +118,7 @@ export async function bytes(node) {
 export async function jumps(node) {
   const path = "/v1/stream/long/events";
   const append = (method, begin, end) => node.call(method, path, JSON.stringify(range(begin, end).map((at) => ({ at }))), JSON_TYPE);
-  const offset = Number((await append("PUT", 0, 3000)).get("stream-next-offset"));
+  const offset = parseInt((await append("PUT", 0, 3000)).get("stream-next-offset"));
   const timeOfLast = async () => Date.parse((await (await fetch(`http://${node.address}${path}?tail=1&envelope=true`)).json())[0].time);
   const first = await timeOfLast();
   // Opening the page takes time, so the next append has a later commit time.

@@ -55,7 +55,7 @@ export async function messages(node) {
   await button(page, "Append").click();
   await shows(page, ".value", '{"text": "one"}\n{"text": "<b>two</b>"}');
   const messages = await (await fetch(`http://${node.address}/v1/stream/chat/room?envelope=true`)).json();
-  assert.deepEqual(await page.locator(".row .offset").allInnerTexts(), messages.map(({ offset }) => String(Number(offset))));
+  assert.deepEqual(await page.locator(".row .offset").allInnerTexts(), messages.map(({ offset }) => String(parseInt(offset))));
   const times = messages.map(({ time }) => new Date(time).toISOString());
   assert.deepEqual(await page.locator(".row .stamp").allInnerTexts(), times);
   assert.equal(await copied(page, page.locator(".row").first()), '{"id":12345678901234567890,"10":"a","2":["b",null]}');

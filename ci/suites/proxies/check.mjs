@@ -102,7 +102,7 @@ async function catchUp(base, hasCache) {
     if (more) await append(url, more);
     const [read, head] = [await call("GET", url), await call("HEAD", url)];
     assert.deepEqual([read.text, read.headers.get("stream-up-to-date")], [all, "true"]);
-    assert.equal(Number(head.headers.get("stream-next-offset")), all.length);
+    assert.equal(parseInt(head.headers.get("stream-next-offset")), all.length);
     const again = await call("GET", url, { headers: { "if-none-match": read.headers.get("etag") } });
     // nginx with a cache removes the condition, and sends everything again.
     assert.equal(again.status, hasCache ? 200 : 304);
@@ -231,9 +231,9 @@ async function recreated(streams, origin) {
   const rejected = async () =>
     Number((await call("GET", `http://${upstream}/metrics`)).text.match(/method="GET",status="412"} (\d+)$/m)?.[1] ?? 0);
   const before = await rejected();
+  const id = (await call("GET", `${below}/events`)).headers.get("stream-next-offset");
   await openPage("recreated", origin, below);
-  const plain = "3".padStart(20, "0");
-  assert.deepEqual(await resultOfPage(below), { events: [["data", plain], ["control", plain]], text: "old", recreated: 201 });
+  assert.deepEqual(await resultOfPage(below), { events: [["data", id], ["control", id]], text: "old", recreated: 201 });
   assert.equal(await rejected(), before + 1, "responses with status 412");
 }
 
@@ -254,7 +254,7 @@ async function browser(streams, origin) {
   const { connections, text: read, next } = await resultOfPage(below);
   assert.equal(read, text, "what the page read, what was appended");
   assert(connections >= 2, `the page connected ${connections} times, but must reconnect`);
-  assert.equal(Number(next), text.length, "a page may see the headers of answers");
+  assert.equal(parseInt(next), text.length, "a page may see the headers of answers");
 }
 
 let passed = 0, failed = 0;

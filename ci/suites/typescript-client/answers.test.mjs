@@ -255,7 +255,8 @@ describe("answers", TOGETHER, patient(() => {
         for (const [stream, client] of [[`shared-chunks/${name}`, holdfast], [`single-chunks/${name}`, new Holdfast({ urls })]]) {
           await client.respond(stream, [...chunks, undefined], { contentType }).catch((error) => assert(error instanceof TypeError, error));
           const expected = Array.isArray(stored) ? stored : [stored].filter(({ length }) => length > 0);
-          assert.deepEqual([await valuesOf(client.history(stream)), values(await client.read(stream))], [expected, expected]);
+          const read = await client.read(stream).then(values, ({ code }) => code);
+          assert.deepEqual([await valuesOf(client.history(stream)), read], [expected, closeReason === "failed" ? "response_incomplete" : expected]);
           assert.equal((await ending(stream))[1], closeReason);
         }
       });

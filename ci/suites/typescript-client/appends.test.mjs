@@ -148,8 +148,8 @@ describe("a handle", TOGETHER, () => {
     assert.deepEqual(racing.toSorted(), [412, "stored"]);
     const winner = racing.indexOf("stored") + 1;
     await stream.append(`${winner}`, { ifOffset: next, key: `${winner}` });
-    const rejected = [{ ifOffset: next }, { ifOffset: "-1" }, { ifOffset: undefined }].map((options) => stream.append("3", options));
-    assert.deepEqual(await outcomes(rejected), [412, 412, "TypeError"]);
+    const rejected = [{ ifOffset: next }, { ifOffset: "-1" }, { ifOffset: undefined }, { if_offset: next }].map((options) => stream.append("3", options));
+    assert.deepEqual(await outcomes([...rejected, stream.close({ ifOffset: next })]), [412, 412, "TypeError", "TypeError", "TypeError"]);
     assert.deepEqual((await read("appends/conditional")).slice(1), [winner]);
   });
 
@@ -157,4 +157,24 @@ describe("a handle", TOGETHER, () => {
     await (await holdfast.stream("appends/typed").create({ contentType: "text/plain" })).append("text");
     assert.equal((await holdfast.read("appends/typed"))[0].value, "text");
   });
+});
+
+it("positions in a closed source continue in all its forks after one reconnect", async () => {
+  await holdfast.stream("appends/source").create({ body: "1", closed: true });
+  const history = holdfast.history("appends/source");
+  await Array.fromAsync(history);
+  const forks = range(0, 8).map((number) => `appends/forks/${number}`);
+  for (const fork of forks) {
+    await holdfast.fork("appends/source", fork);
+    await holdfast.stream(fork).append("2");
+  }
+  let follows = 0;
+  const received = [];
+  const counting = new Holdfast({ urls, fetch: (url, init) => ((follows += url.includes("/v1/follow")), fetch(url, init)) });
+  const from = Object.fromEntries(forks.map((fork) => [fork, history.position]));
+  for await (const { type, messages } of counting.follow({ prefix: "appends/forks/", from })) {
+    if (received.push([type, ...messages.map(({ value }) => value)]) === forks.length) break;
+  }
+  assert.deepEqual(received, forks.map(() => ["messages", 2]));
+  assert.ok(follows < forks.length, `${follows} requests`);
 });

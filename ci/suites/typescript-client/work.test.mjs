@@ -97,7 +97,7 @@ describe("work", TOGETHER, () => {
     const { generation, lease_expires_at_ms } = await until(async () => (await status("slow")).wakes[0]);
     await until(() => Date.now() > lease_expires_at_ms + 500);
     const { wakes, oldest_streams } = await status("slow");
-    assert.deepEqual([wakes[0]?.generation, Number(oldest_streams[0].acked_offset) > 0], [generation, true]);
+    assert.deepEqual([wakes[0]?.generation, parseInt(oldest_streams[0].acked_offset) > 0], [generation, true]);
     finish.open();
     await drained("slow", workers, 2);
     assert.deepEqual([workers.handled, workers.errors], [{ "slow/a": [1, 2] }, []]);

@@ -132,7 +132,7 @@ def test_no_trimmed_answer_is_taken_for_a_whole_one(client, url, name, cause):
         compact(url, answer.name, offset, {})
     if cause != "emptied":
         answer.append("delete it.")
-    until(lambda: int(client.request("HEAD", f"/v1/stream/{answer.name}").headers["stream-earliest-offset"]))
+    until(lambda: int(client.request("HEAD", f"/v1/stream/{answer.name}").headers["stream-earliest-offset"][:20]))
     assert [(turn.text, turn.close_reason) for turn in chat.read()] == [("", None)] * 2
     next(late)
     answer.close()

@@ -98,7 +98,7 @@ def test_backlogs_take_turns_and_closes_are_delivered(client, url, name):
 def assert_released_after_one_message(subscription):
     status = subscription.status()
     [stream] = status["oldest_streams"]
-    assert (status["wakes"], int(stream["acked_offset"]), stream["failed_attempts"]) == ([], 2, 0)
+    assert (status["wakes"], int(stream["acked_offset"][:20]), stream["failed_attempts"]) == ([], 2, 0)
 
 
 def test_end_of_the_event_loop_releases_the_lease(aclient, client, name):

@@ -220,6 +220,9 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     const onRetry = () => this.#setConnected(false);
     for await (const items of this.#feed.read({ select: () => this.#selection(), signal, onRetry })) {
       if (signal.aborted) return;
+      // The response continues at the beginning of those streams. The abort skips the pause before the next one.
+      if (await this.#adopt(items, signal)) return this.#connection?.abort();
+      if (signal.aborted) return;
       this.#recordStarts(items);
       for (const item of items) {
         // The positions cover only what was yielded, so the next response repeats the remaining items.
@@ -227,16 +230,6 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
         if (item.error === "stream_missing") this.#options.onMissing?.(item.stream);
         if (isAbsence(item) || this.#lookups.isDeferred(item.stream)) continue;
         const { stream, offset, streamNextOffset } = item;
-        const followed = this.#streams.get(stream);
-        if (item.error === "stream_deleted" && followed?.position && followed.isUnconfirmed) {
-          const saved = followed.position;
-          const next = await this.#lookUp(stream, saved.next, signal, (call) => this.#inherited(stream, saved.next, call));
-          if (next === DEFERRED) continue;
-          if (signal.aborted) return;
-          if (next) Object.assign(followed, { position: { ...saved, next }, isUnconfirmed: false });
-          // The response continues at the beginning of the stream.
-          if (next) return;
-        }
         if (item.snapshot) {
           const load = (call: Call) => loadSnapshot(this.#transport, stream, streamNextOffset, call);
           const snapshot = await this.#lookUp(stream, incarnationOf(streamNextOffset), signal, load);
@@ -354,9 +347,28 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
     return { type: error ? "trimmed" : "messages", stream, messages, upToDate, closed, ...ending };
   }
 
+  /** Moves saved positions into the forks and copies that have inherited them. Returns whether there was any. */
+  async #adopt(items: Item[], signal: AbortSignal): Promise<boolean> {
+    let isAdopted = false;
+    for (const { stream, error } of items) {
+      const followed = this.#streams.get(stream);
+      if (error !== "stream_deleted" || !followed?.position || !followed.isUnconfirmed || signal.aborted) continue;
+      const saved = followed.position;
+      const next = await this.#lookUp(stream, saved.next, signal, (call) => this.#inherited(stream, saved.next, call));
+      if (!next || next === DEFERRED) continue;
+      // A fork of a closed stream goes on.
+      Object.assign(followed, { position: { ...saved, next, closed: false }, isUnconfirmed: false });
+      isAdopted = true;
+    }
+    return isAdopted;
+  }
+
   /** The same offset in the current incarnation of a stream, if that has inherited it as a fork or a copy. */
   async #inherited(stream: string, offset: string, call: Call): Promise<string | undefined> {
-    const { response, error } = await this.#transport.send(streamPath(stream) + query({ offset, before: offset }), call);
+    const { response, error } = await this.#transport.send(
+      streamPath(stream) + query({ offset, before: offset }),
+      call,
+    );
     if (error && !hasCode(error, "offset_trimmed", ...DELETED)) throw error;
     if (error && error.code !== "offset_trimmed") return undefined;
     return `${offset.split("~")[0]}~${response!.headers.get("stream-incarnation")}`;

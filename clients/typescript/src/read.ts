@@ -75,6 +75,8 @@ async function readIncarnation(transport: Transport, stream: string, options: Re
 }
 
 function lacksBeginning(stream: string, { snapshot }: ReadOnceOptions): HoldfastError {
-  const remedy = snapshot ? ", and it has no snapshot; publish one, or pass last or since" : "; pass snapshot, last or since";
+  const remedy = snapshot
+    ? ", and it has no snapshot; publish one, or pass last or since"
+    : "; pass snapshot, last or since";
   return new HoldfastError("offset_trimmed", `the beginning of ${stream} is trimmed${remedy}`, { status: 410 });
 }

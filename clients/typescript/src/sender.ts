@@ -152,12 +152,7 @@ export class Sender {
     this.#fetchUntil[node] = performance.now() + FETCH_FOR_MS;
   }
 
-  async #dispatchWrite(
-    dispatcher: NodeHttp,
-    path: string,
-    request: PlainRequest,
-    call: Call,
-  ): Promise<Result<Reply>> {
+  async #dispatchWrite(dispatcher: NodeHttp, path: string, request: PlainRequest, call: Call): Promise<Result<Reply>> {
     const nodes = this.#nodes;
     const node = nodes.current;
     const { signal, timeoutMs = this.#client.timeoutMs } = call;

@@ -3,6 +3,7 @@ import { type AppendOptions, BackoffDefaults, DurableStream, type DurableStreamO
 
 import { AppendQueue, type Post } from "./appends.js";
 import type { Data } from "./batch.js";
+import { requireKnown } from "./known_options.js";
 import { randomId } from "./producer.js";
 import { RequestSet } from "./request_scope.js";
 import type { Session } from "./token.js";
@@ -77,7 +78,9 @@ export function openStream({ transport, producers }: Writing, url: string, optio
     const send: Send = (path, call) => {
       const headers = new Headers(call.init?.headers);
       if (condition) headers.set("if-match", condition);
-      return append ? producers.sendRequest(path, append, { ...call, init: { ...call.init, headers } }) : sendPlain(path, call);
+      return append
+        ? producers.sendRequest(path, append, { ...call, init: { ...call.init, headers } })
+        : sendPlain(path, call);
     };
     return new AppendQueue(poster(send), options.signal);
   }
@@ -99,6 +102,7 @@ export function openStream({ transport, producers }: Writing, url: string, optio
     return stream;
   };
   stream.append = async (body, given) => {
+    requireKnown("append()", given, "key ifOffset contentType seq signal producerId producerEpoch producerSeq");
     const { key, contentType, seq, signal } = given ?? {};
     const condition = given && "ifOffset" in given ? conditionOf(given.ifOffset) : undefined;
     const fields = {
@@ -122,6 +126,7 @@ export function openStream({ transport, producers }: Writing, url: string, optio
   };
   stream.appendStream = async (source, given) => (await afterAppends(given?.signal)).appendStream(source, given);
   stream.close = async (given) => {
+    requireKnown("close()", given, "body contentType signal");
     const body = ArrayBuffer.isView(given?.body) ? requireData(given.body) : given?.body;
     return (await afterAppends(given?.signal)).close({ ...given, body });
   };
@@ -150,7 +155,9 @@ function requireData(body: unknown): Data {
 /** The `If-Match` of an append. `undefined` is an error, because it would silently remove the condition. */
 function conditionOf(offset: unknown): string {
   if (typeof offset === "string" && /^(-1|\d+(~\d+)?)$/.test(offset)) return `"${offset}"`;
-  throw new TypeError(`ifOffset must be an offset such as message.next, or "-1" for an empty stream, not ${String(offset)}`);
+  throw new TypeError(
+    `ifOffset must be an offset such as message.next, or "-1" for an empty stream, not ${String(offset)}`,
+  );
 }
 
 /** The Python client derives the same id. */

@@ -1,5 +1,6 @@
 // Creates and controls a subscription. Fields have the names of the HTTP API.
 import { hasCode } from "./error.js";
+import { requireKnown } from "./known_options.js";
 import { Lifecycle } from "./lifecycle.js";
 import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
@@ -51,7 +52,7 @@ export interface SubscriptionStatus {
 
 /** The protocol has the server ignore any other, so a misspelled one would have no effect. */
 const FIELDS = `type pattern streams wake_stream webhook start fork_start wake_on_close start_paused
-  lease_ttl_ms concurrency max_streams max_attempts description`.split(/\s+/);
+  lease_ttl_ms concurrency max_streams max_attempts description`;
 
 /** Workers read only new wake events. */
 const WAKE_STREAM = { headers: { "stream-retention-age": "3600" } };
@@ -70,10 +71,11 @@ export class Subscription {
   /** Succeeds also if it exists with this configuration. Creates a missing wake stream, if the access token may. */
   async create(config: SubscriptionConfig): Promise<this> {
     const { type = config.webhook ? "webhook" : "pull-wake", wake_stream, start } = config;
-    const unknown = Object.keys(config).find((name) => !FIELDS.includes(name));
-    if (unknown) throw new TypeError(`a subscription has no option ${unknown}; it has ${FIELDS.join(", ")}`);
+    requireKnown("a subscription", config, FIELDS);
     if (start !== "now" && start !== "earliest") {
-      throw new TypeError('start must be "earliest", to handle the messages that exist already, or "now", to skip them');
+      throw new TypeError(
+        'start must be "earliest", to handle the messages that exist already, or "now", to skip them',
+      );
     }
     if (wake_stream) {
       const call = { retryMs: this.#transport.retryMs, signal: this.#signal };

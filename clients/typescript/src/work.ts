@@ -2,6 +2,7 @@
 import { DELETED, hasCode, HoldfastError } from "./error.js";
 import { markInterruption } from "./interruption.js";
 import { failureOf } from "./job.js";
+import { requireKnown } from "./known_options.js";
 import { type Claim, Lease } from "./lease.js";
 import { query, streamPath, subscriptionPath } from "./paths.js";
 import { randomId } from "./producer.js";
@@ -31,6 +32,7 @@ export async function work<T>(
   if (!Number.isInteger(concurrency) || concurrency < 1) {
     throw new RangeError(`concurrency must be a positive integer, not ${concurrency}`);
   }
+  requireKnown("work()", options, "concurrency worker signal timeoutMs turnMs onClose onError");
   validateHandling(handler, options);
   const path = subscriptionPath(subscription);
   const stop = new AbortController();

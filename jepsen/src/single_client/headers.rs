@@ -128,8 +128,9 @@ fn wrong_header(stream: &Stream, subject: Option<Subject>, call: &Call, reply: &
     let is_volatile = is(&[Head, Bootstrap, Fetch]) || is(&[Read]) && ["now", SNAPSHOT].contains(&from);
     let rejects_for_snapshot = reply.code.contains("snapshot") && reply.code != "snapshot_beyond_tail";
     // A trimmed `before` is rejected first, and without the snapshot.
-    let lacks_beginning =
-        reply.code == "offset_trimmed" && from == BEGINNING && (call.options.before.is_none() || reply.snapshot.is_some());
+    let lacks_beginning = reply.code == "offset_trimmed"
+        && from == BEGINNING
+        && (call.options.before.is_none() || reply.snapshot.is_some());
     let names_snapshot = is(&[Head, Bootstrap, Snapshot, Fetch, Publish]) || rejects_for_snapshot || lacks_beginning;
     let names_earliest = is(&[Head, Snapshot]) || reply.code == "offset_trimmed" || reply.earliest.is_some();
     let needs_cursor = is(&[Read]) && live == Some(Live::LongPoll);

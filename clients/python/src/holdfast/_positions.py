@@ -81,7 +81,8 @@ class Positions:
     def adopt(self, stream: str, incarnation: str) -> None:
         if stream in self.unconfirmed:
             offset = self.of[stream]["next"].partition("~")[0]
-            self.of[stream] = {**self.of[stream], "next": f"{offset}~{incarnation}"}
+            # A fork of a closed stream goes on.
+            self.of[stream] = {**self.of[stream], "next": f"{offset}~{incarnation}", "closed": False}
 
     def query(self) -> dict[str, Any]:
         # Under a prefix, a stream without a position was created after the start.

@@ -282,7 +282,14 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     // The chain is that of the last era. A gap may begin with entries that have the time of their predecessor.
     let has_chain = |group| first_era == era && !is_in_gap(group);
     let backed_up = |group| files.chain(group).end().filter(|_| has_chain(group));
-    let compared = compare(cluster, &restored, as_of_ms.unwrap_or(u64::MAX), backed_up, first_era..=era).await;
+    let compared = compare(
+        cluster,
+        &restored,
+        as_of_ms.unwrap_or(u64::MAX),
+        backed_up,
+        first_era..=era,
+    )
+    .await;
     restored.groups.shutdown().await;
     compared.map_err(|error| format!("restore to {at_ms:?}: {error}").into())
 }
