@@ -145,10 +145,13 @@ async function forkAfter(source, path, matches) {
   };
   await request("PUT", `${root}/${path}`, [201], { headers });
 
-  // In the fork, the append that was cut ends at the cut.
-  const offset = await tail(path);
-  const cut = events.slice(first, last + 1).map((event) => ({ ...event, headers: { ...event.headers, offset } }));
-  assert.deepEqual(await read(path), [...events.slice(0, first), ...cut]);
+  // In the fork, the append that was cut ends at the cut. All offsets have its token, and so compare with those of its wakes.
+  const end = await tail(path);
+  const inherited = events.slice(0, last + 1).map((event, at) => {
+    const offset = at < first ? event.headers.offset.replace(/~.*/, end.slice(end.indexOf("~"))) : end;
+    return { ...event, headers: { ...event.headers, offset } };
+  });
+  assert.deepEqual(await read(path), inherited);
 }
 
 const webhook = await webhookDispatch();

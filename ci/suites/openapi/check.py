@@ -296,7 +296,7 @@ def open_events(path, operation):
             yield f"{media}: {kinds}"
         for control in controls:
             offset, cursor = control.get("streamNextOffset", ""), control.get("streamCursor", "")
-            is_valid = re.fullmatch(r"[0-9]{20}", offset) and re.fullmatch(r"[0-9]+", cursor) and control.get("upToDate") is True
+            is_valid = re.fullmatch(r"[0-9]{20}~[0-9]{16}", offset) and re.fullmatch(r"[0-9]+", cursor) and control.get("upToDate") is True
             if not is_valid or "streamClosed" in control:
                 yield f"{media}: {control}"
         tail = requests.head(url, timeout=10).headers.get("stream-next-offset")
@@ -329,7 +329,7 @@ def events(path, operation):
 def followed():
     """Checks the first event of /v1/follow against the schemas of its items and envelopes."""
     there = prepare(False)
-    query = {"stream": there["path"], "offset": "-1", "envelope": "true"}
+    query = {"stream": there["path"], "tail": "100", "envelope": "true"}
     with requests.get(f"{URL}/v1/follow", params=query, timeout=10, stream=True) as answer:
         lines = answer.iter_lines(chunk_size=1, decode_unicode=True)
         [item] = json.loads(next(line for line in lines if line.startswith("data:")).removeprefix("data:"))

@@ -20,9 +20,23 @@ from ._request import Request, Response
 from ._runtime import Coro, T, spawn
 
 if sys.version_info >= (3, 11):
-    from asyncio import timeout
+    from asyncio import Timeout, timeout
+
+    def _reschedule(limit: Timeout, when: float | None) -> None:
+        if not limit.expired():
+            limit.reschedule(when)
+
 else:
-    from async_timeout import timeout
+    from async_timeout import Timeout, timeout
+
+    def _reschedule(limit: Timeout, when: float | None) -> None:
+        if limit.expired:
+            return
+        if when is None:
+            limit.reject()
+        else:
+            limit.update(when)
+
 
 # The timeout applies to each piece of an upload.
 PIECE_BYTES = 32 << 10
@@ -108,8 +122,8 @@ class Node:
         is_interrupted = False
 
         def allow(seconds: float | None) -> None:
-            if is_waiting and not is_interrupted and not limit.expired():
-                limit.reschedule(None if seconds is None else asyncio.get_running_loop().time() + seconds)
+            if is_waiting and not is_interrupted:
+                _reschedule(limit, None if seconds is None else asyncio.get_running_loop().time() + seconds)
 
         def interrupt() -> None:
             nonlocal is_interrupted
