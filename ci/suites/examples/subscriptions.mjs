@@ -60,7 +60,7 @@ export async function chatWorkers({ folder, env: inherited }) {
   }
 
   // A trimmed cursor and a failing room hold up no other room.
-  await until(async () => (await (await fetch(`${nodes[0].url}/v1/stream/support/trimmed`)).text()).includes("You asked: Is this kept?"), TIMEOUT_S);
+  await until(async () => (await (await fetch(`${nodes[0].url}/v1/stream/support/trimmed?tail=100`)).text()).includes("You asked: Is this kept?"), TIMEOUT_S);
 
   // The lease holder is lost in the middle of a wake.
   const asking = run(ask);
