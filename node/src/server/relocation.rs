@@ -9,7 +9,7 @@ use node_dataplane::service::store_check::{Custody, CustodyError};
 use node_membership::cluster::{ClusterMembership, IdentityError};
 use node_membership::identity::{Restore, UniqueId};
 use node_model::ids::GroupId;
-use node_raftstore::objects::{Owner, Store, StoreError};
+use node_raftstore::objects::{Owner, Store, StoreError, is_taken_over};
 
 use super::error::StartError;
 
@@ -19,10 +19,24 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Rejects an older copy before its groups run. Their elections would make its logs seem more recent than the backup.
 pub(super) async fn check_latest(membership: &ClusterMembership, bucket: &Arc<Store>) -> Result<(), StartError> {
     let custody = Custody::new(membership.clone(), bucket.clone());
-    match membership.is_alone() && rt::timeout(CHECK_TIMEOUT, custody.is_older_copy()).await == Ok(Ok(true)) {
+    let is_outdated = async { Ok(custody.is_older_copy().await? || is_superseded(membership, bucket).await?) };
+    match membership.is_alone() && rt::timeout(CHECK_TIMEOUT, is_outdated).await == Ok(Ok::<_, StoreError>(true)) {
         true => Err(CustodyError::OlderCopy.into()),
         false => Ok(()),
     }
+}
+
+/// Whether another directory has been recovered or restored in place of this one.
+async fn is_superseded(membership: &ClusterMembership, bucket: &Store) -> Result<bool, StoreError> {
+    // The directory may itself be claiming the next generation.
+    let is_settled = membership.pending_recovery().is_none() && membership.relocation().await.is_none();
+    let Some(cluster) = membership.status().cluster.filter(|_| is_settled) else {
+        return Ok(false);
+    };
+    Ok(bucket.owner(cluster.0).await?.is_some_and(|(generation, owner)| {
+        let is_ours = |data| membership.is_member_directory(data);
+        generation > membership.restore_count() && is_taken_over(generation, &owner, is_ours)
+    }))
 }
 
 /// Prepares a forced recovery if the directory was copied, and then fails with the error that restarts the node. A copy may

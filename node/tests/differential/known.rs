@@ -198,7 +198,7 @@ pub(crate) const KNOWN: &[KnownDifference] = &[
         request: "a catch-up read",
         ours: "200 with `Stream-Cursor`",
         theirs: "without",
-        reason: "the cursor carries the [incarnation token](../guides/reading.md#stream-identity) to the client's next request",
+        reason: "[a cursor can replace the offset](#cursors)",
         explains: |case| case.only_ours("stream-cursor") && case.ours.status == 200 && case.step.live.is_none(),
     },
     KnownDifference {

@@ -158,6 +158,7 @@ impl<'a> Pass<'a> {
         self.check_direction()?;
         // A move back must also remove the originals whose copies have been deleted.
         let moves_back = self.transfer.allow_reverse && self.survey.direction.is_reversed();
+        self.destination.moves_back = moves_back;
         if !moves_back {
             self.spare_own_streams().await?;
         }

@@ -42,6 +42,8 @@ pub(crate) struct ServerDestination<'a> {
     pub(crate) buckets: ImportedBuckets,
     /// Whether it is an import from a backup.
     pub(crate) is_undo: bool,
+    /// Whether a mirror may replace streams that have not come from its source.
+    pub(crate) moves_back: bool,
     turn: Turn,
 }
 
@@ -62,6 +64,7 @@ impl<'a> ServerDestination<'a> {
             replaceable: BTreeSet::new(),
             buckets: ImportedBuckets::default(),
             is_undo: false,
+            moves_back: transfer.allow_reverse,
             turn: Turn::default(),
         }
     }
@@ -135,7 +138,7 @@ impl<'a> ServerDestination<'a> {
             existing: &mut opened.stream,
             mode: self.mode,
             is_undo: self.is_undo,
-            moves_back: self.transfer.allow_reverse,
+            moves_back: self.moves_back,
             verify: self.transfer.verify,
             has_history,
         };

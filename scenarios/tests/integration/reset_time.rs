@@ -38,6 +38,7 @@ fn a_standstill_is_unhealthy_until_the_operator_ends_it_and_nothing_expires_earl
             t.inject_written(&format!("clock-skew everyone by {HOURS_9}ms"));
             t.pass_ms(15_000).await;
             create_timed(&t, "ahead", "20").await;
+            put(&t, "retained", ("Content-Type", "text/plain")).await;
             t.inject(Fault::Mend);
             if restarts {
                 t.inject_written("crash everyone");
@@ -53,6 +54,8 @@ fn a_standstill_is_unhealthy_until_the_operator_ends_it_and_nothing_expires_earl
             node.service().reset_time(deadline).await.expect("all nodes run");
             assert_eq!(problems(&t).await, "");
             create_timed(&t, "after", "20").await;
+            let limit = request("PATCH /v1/stream/retained", &[("Stream-Retention-Age", "20")], "");
+            t.succeed(0, limit).await;
             t.pass_ms(5000).await;
             // No later leader may return to the old time.
             t.inject(Fault::Crash(t.at(t.leader())));
@@ -65,6 +68,8 @@ fn a_standstill_is_unhealthy_until_the_operator_ends_it_and_nothing_expires_earl
             for label in ["ahead", "still", "after"] {
                 assert_eq!(are_alive(&t, label).await, [false; 2], "{label}");
             }
+            let retained = t.succeed(0, request("GET /v1/stream/retained", &[], "")).await;
+            assert_eq!(retained.body(), "");
             assert_eq!(are_alive(&t, "long").await, [true; 2]);
             assert_eq!(problems(&t).await, "");
         });

@@ -105,7 +105,8 @@ fn spread_groups_are_recovered_from_several_directories() {
         let from = format!("--from {}", other.display());
         let before = directory::checksums(&cluster[2].data_dir());
         let mistakes = [
-            ("recover".to_owned(), "--accept-loss"),
+            ("recover".to_owned(), "--lost 1,3,4"),
+            ("recover --lost 1,3,4".to_owned(), "--accept-loss"),
             ("recover --accept-loss 4".to_owned(), "has 4 groups"),
             (format!("recover {from}/journal"), "not a data directory"),
             (format!("recover {from} {from}/."), "given twice"),

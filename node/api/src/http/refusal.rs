@@ -69,7 +69,7 @@ pub(super) fn refused(refusal: &Refusal) -> ApiError {
              with a higher epoch",
         ),
         Refusal::IfMatch { position } => ErrorCode::PreconditionFailed
-            .with_message("If-Match precondition failed; get the current ETag with HEAD")
+            .with_message("If-Match precondition failed; the stream has changed, so read it again")
             .with_position(position),
         Refusal::EmptyAppend => ErrorCode::EmptyBody.with_message("an append must have a body, or close the stream"),
         Refusal::TooLong { field } => ErrorCode::TooLong.with_message(match field {

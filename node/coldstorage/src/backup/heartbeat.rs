@@ -16,10 +16,12 @@ const UPLOAD_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 pub(crate) async fn send_heartbeats(service: Arc<Service>, store: Arc<Store>) {
     let every = heartbeat_every(service.config.cold.record_every);
     let mut heartbeats = HeartbeatSender::default();
-    let mut next = Instant::now();
+    let (mut next, first_due) = (Instant::now(), Instant::now() + every);
     loop {
         // From the start of one to the start of the next, however long the store took to fail.
-        next += every;
+        // Until the first one, nothing tells a copy of the directory that this cluster runs.
+        let is_first = heartbeats.name.is_none() && next < first_due;
+        next += if is_first { every / 20 } else { every };
         rt::sleep_until(next).await;
         next = Instant::now();
         let Some(term) = service.groups.leading_term(GroupId(0)).filter(|_| store.is_verified()) else {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use node_coldstorage::backup::restore::{BackupReader, GroupFound, Progress, RestoreError, retention_warning};
+use node_dataplane::service::store_check::Custody;
 use node_model::ids::{GroupId, MemberId, NodeId};
 use node_policy::config::{Config, NodeRole};
 use node_policy::decision_row::DecisionRow;
@@ -17,6 +18,9 @@ use super::report::{Action, GroupReport, Replica, Report, Source};
 use super::running::running_members;
 use super::site::{LocalNode, Request};
 use super::survivors::{self, Survivor};
+
+const OLDER_COPY: &str = "this directory is an older copy: a later state of it has used the S3 bucket. The recovery fences that one, \
+                          and loses what only it has. If it still exists, start the node with it instead";
 
 /// The copies that a recovery has found, and its choice among them.
 pub(super) struct Plan {
@@ -34,6 +38,8 @@ pub(super) struct Plan {
     running: BTreeMap<NodeId, String>,
     /// The nodes that would be fenced without their data, and have not been by an earlier attempt.
     abandoned: BTreeSet<NodeId>,
+    /// Whether a later state of a single node's directory has used the S3 bucket.
+    is_older_copy: bool,
 }
 
 impl Plan {
@@ -83,6 +89,7 @@ impl Plan {
             own_generation,
             running,
             abandoned: BTreeSet::new(),
+            is_older_copy: false,
         };
         plan.name_fenced_members(node);
         plan.choose_copies(&backups, groups);
@@ -97,6 +104,11 @@ impl Plan {
             // The survivor becomes the only member, so a setting that the others have overruled now applies.
             let warning = retention_warning(config, &backup, groups).await?;
             plan.report.warnings.extend(warning);
+            let custody = Custody::new(membership.clone(), store.clone());
+            plan.is_older_copy = membership.is_alone() && custody.is_older_copy().await.map_err(RestoreError::from)?;
+            plan.report
+                .warnings
+                .extend(plan.is_older_copy.then(|| OLDER_COPY.to_owned()));
         }
         Ok(plan)
     }
@@ -186,7 +198,7 @@ impl Plan {
             DecisionRow::RecoveryLossNotAccepted.record();
             return Err(RecoveryError::NoCopy(lost));
         }
-        if self.report.is_lossy_rebuild() && !request.accepts_damage {
+        if (self.report.is_lossy_rebuild() || self.is_older_copy) && !request.accepts_damage {
             let mut report = Box::new(self.report.clone());
             report.dry_run = true;
             return Err(RecoveryError::Unconfirmed(report));

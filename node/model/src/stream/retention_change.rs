@@ -36,15 +36,20 @@ pub fn sample_marks<E>(
     let own_start = row.inherited();
     // The copy of a fork has the inherited bytes as its own.
     let oldest_ms = row.origin.as_ref().map_or(0, |origin| origin.created_ms);
+    // What was written before the group's time was set back counts from now.
+    let rewound = |time_ms: u64| match time_ms > now_ms.saturating_add(super::Op::AHEAD_MS_MAX) {
+        true => now_ms,
+        false => time_ms,
+    };
     let mut lookup = |offset: Offset| -> Result<Option<(Offset, u64)>, E> {
         // As at the creation of a fork, its inherited bytes count as one append of that time.
         if offset < own_start {
-            return Ok(Some((own_start, row.created_ms)));
+            return Ok(Some((own_start, rewound(row.created_ms))));
         }
         Ok(append_at(offset)?.map(|(end, time_ms)| {
             let marked = row.marks.iter().find(|mark| mark.end >= end);
             let bound_ms = marked.map_or(untimed_ms, |mark| mark.last_ms.min(untimed_ms));
-            (end, time_ms.unwrap_or(bound_ms).max(oldest_ms))
+            (end, rewound(time_ms.unwrap_or(bound_ms).max(oldest_ms)))
         }))
     };
 

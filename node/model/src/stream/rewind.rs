@@ -33,6 +33,7 @@ impl Evaluation<'_> {
         let mut row = self.state.row.ok_or(Refusal::NotFound)?.clone();
         row.timer_starts()
             .for_each(|start_ms| *start_ms = self.now_ms.min(*start_ms));
+        row.update_deadline_key();
         Ok(self.alive(row))
     }
 }

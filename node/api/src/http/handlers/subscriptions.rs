@@ -101,9 +101,14 @@ async fn create(
         has_default_fork_start,
         starts_paused,
         streams,
-        warning,
+        spelling,
     } = subscription_body::create(&body)?;
     context.check_subscription(Some(&config), &streams)?;
+    let warning = match spelling {
+        // An application confirms its subscriptions at every start, also one that is older than this check.
+        Err(advice) if subscriptions.describe(id, None, cx.deadline()).await.is_ok() => Some(advice),
+        spelling => spelling.map_err(invalid)?,
+    };
     let public_url = cx.node.config.subscriptions.base_url();
     let base_url = public_url.map(str::to_owned).or_else(|| request_url(head));
     if base_url.is_none() && config.is_webhook() {

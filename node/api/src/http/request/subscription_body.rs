@@ -56,7 +56,7 @@ pub(in crate::http) struct Creation {
     pub(in crate::http) starts_paused: bool,
     pub(in crate::http) streams: Vec<StreamName>,
     /// Why the pattern is probably a mistake.
-    pub(in crate::http) warning: Option<String>,
+    pub(in crate::http) spelling: Result<Option<String>, String>,
 }
 
 /// The body of a PATCH. `null` restores the default of a field.
@@ -200,7 +200,6 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
         Err(advice) if advice.len() < 2 * ERROR_CHARS_MAX => invalid(format!("{bad}; {advice}")),
         _ => invalid(bad),
     })?;
-    let warning = spelling.map_err(invalid)?;
     let config = Config {
         delivery,
         pattern,
@@ -233,7 +232,7 @@ pub(in crate::http) fn create(body: &[u8]) -> Result<Creation, ApiError> {
         has_default_fork_start: body.fork_start.is_none(),
         starts_paused: body.start_paused == Some(true),
         streams,
-        warning,
+        spelling,
     })
 }
 
