@@ -500,6 +500,13 @@ impl Subject {
             let header = |name| header(response.headers(), name);
             match (header("Stream-Next-Offset"), header("Stream-Up-To-Date")) {
                 (Some(next), None) if response.status().is_success() => offset = next.to_owned(),
+                // A snapshot has replaced the beginning.
+                _ if let Some(earliest) = header("Stream-Earliest-Offset")
+                    && response.status() == 410
+                    && offset == "-1" =>
+                {
+                    (read, offset) = (Vec::new(), earliest.to_owned());
+                }
                 _ if read == expected.as_bytes() => return Ok(()),
                 _ => {
                     let (steps, read) = (&self.steps, Bytes::from(read));

@@ -127,7 +127,6 @@ pub(crate) enum Malformed {
     Before,
     Since,
     Envelope,
-    Offsets,
     Incarnation,
     Mode,
     Create,

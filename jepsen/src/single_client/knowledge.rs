@@ -92,9 +92,10 @@ impl Knowledge {
         {
             self.tokens.push((name.clone(), token));
         }
-        // `since`, and the cursor of a catch-up read, exist only once the group records commit times.
-        if let (Action::Read { from, live, .. }, 200) = (&call.action, reply.status)
-            && (from == BEGINNING && call.options.since_ms.is_some() || live.is_none() && reply.details.has_cursor)
+        // `since` succeeds only once the group records commit times.
+        if let (Action::Read { from, .. }, 200) = (&call.action, reply.status)
+            && from == BEGINNING
+            && call.options.since_ms.is_some()
         {
             self.history_ns.entry(name.clone()).or_insert(span.ended_ns);
         }

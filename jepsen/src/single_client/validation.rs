@@ -22,7 +22,7 @@ fn error_code(call: &Call) -> Option<&'static str> {
     let options = &call.options;
     if let Some(malformed) = options.malformed {
         return Some(match malformed {
-            Malformed::Tail | Malformed::Since | Malformed::Envelope | Malformed::Offsets => "bad_query",
+            Malformed::Tail | Malformed::Since | Malformed::Envelope => "bad_query",
             Malformed::Before => "bad_offset",
             Malformed::Incarnation | Malformed::Mode | Malformed::Create | Malformed::Start | Malformed::Idle => {
                 "bad_header"

@@ -22,6 +22,7 @@ pub(super) struct Import {
     stream: String,
     epoch: usize,
     is_json: bool,
+    lacks_snapshot: bool,
     start: u64,
     tail: u64,
 }
@@ -83,13 +84,14 @@ impl Client {
             stream: format!("{BUCKET}/import-{number}"),
             epoch: self.epoch(),
             is_json: self.rng.random_bool(0.5),
+            lacks_snapshot: self.rng.random(),
             start,
             tail: start + self.one_of(&[0, 2, 5]) * record_len(),
         };
         let put = import
             .write("PUT", import.content(start, import.tail))
             .header(START, start.to_string())
-            .header(LOST, self.rng.random::<bool>().to_string());
+            .header(LOST, import.lacks_snapshot.to_string());
         let reply = self.call_any(put).await?;
         reply.require(reply.status == StatusCode::CREATED)?;
         reply.require(reply.offset("Stream-Next-Offset")? == import.tail)?;
@@ -102,6 +104,9 @@ impl Client {
         let from = self.one_of(&["offset=-1", "tail=10000", &at_start]);
         let target = format!("{stream}?{from}&state_offsets=false&consistency=linearizable");
         let reply = self.call_any(Call::to(IMPORT, "GET", &target)).await?;
+        if from == "offset=-1" && import.lacks_snapshot {
+            return reply.require(reply.status == StatusCode::GONE);
+        }
         reply.require(reply.status == StatusCode::OK)?;
         let earliest = reply.offset("Stream-Earliest-Offset")?;
         let (start, end) = (reply.offset("Stream-Offset")?, reply.offset("Stream-Next-Offset")?);

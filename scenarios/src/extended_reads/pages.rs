@@ -124,6 +124,12 @@ impl Client {
             let target = format!("{stream}?offset={offset}&max_bytes={FORWARD_BYTES}&envelope={envelope}");
             let call = Call::to(PAGES, "GET", &target).header_if("Stream-Incarnation", token.clone());
             let reply = self.call(node, call).await?;
+            // A snapshot has replaced the beginning.
+            if reply.status == StatusCode::GONE && next.is_none() && reply.header("Stream-Snapshot-Offset").is_some() {
+                position = Some(Position::at(reply.offset("Stream-Earliest-Offset")?));
+                token = Some(reply.about(stream)?.token);
+                continue;
+            }
             if self.is_gone(&reply, stream, token.as_deref(), next)? {
                 return Ok(());
             }

@@ -126,6 +126,7 @@ impl Client {
         let has_envelopes = state.content_type == "application/json";
         let line = format!("GET /v1/stream/{path}?tail=2&envelope={has_envelopes}");
         let last = self.send(&line, &[], "").await.body().escape_ascii().to_string();
+        let last = last.replace(&format!("~{}", state.version.incarnation), "");
         // It is never stored: it gets 403 if the producer is known, and 412 otherwise.
         let stale = [("producer-id", "a"), ("producer-epoch", "0"), ("producer-seq", "0")];
         let stale = [&stale[..], &[("if-match", "\"never\"")]].concat();

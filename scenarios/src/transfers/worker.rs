@@ -32,7 +32,7 @@ impl<'a> Worker<'a> {
         let (url, progress, fence) = (subscription(source), BTreeMap::new(), String::new());
         let body = json!({
             "type": "pull-wake", "pattern": format!("{source}/kept/*"), "wake_stream": "originals/wakes",
-            "start": "earliest", "lease_ttl_ms": 2000, "concurrency": client.draw(1..3),
+            "start": "earliest", "fork_start": "earliest", "lease_ttl_ms": 2000, "concurrency": client.draw(1..3),
             "streams": Vec::from_iter(client.one_in(2).then(|| format!("{source}/kept/a"))),
         });
         let urls = [url.clone(), subscription(&round.destination)];

@@ -165,7 +165,6 @@ fn malformed(what: Malformed, form: u32) -> (&'static str, &'static str) {
         Malformed::Before => ("before", ["x", "0~", "0~12"]),
         Malformed::Since => ("since", ["1767225600", "2026-02-30T00:00:00Z", "2026-01-01T00:00:00"]),
         Malformed::Envelope => ("envelope", ["1", "yes", "tru"]),
-        Malformed::Offsets => ("offsets", ["true", "qualify", "1"]),
         Malformed::Incarnation => ("Stream-Incarnation", ["x", "12", "9007199254740992"]),
         Malformed::Mode => ("Stream-Mode", ["text", "true", "json5"]),
         Malformed::Create => ("Stream-Create", ["1", "yes", "tru"]),
@@ -179,6 +178,8 @@ fn malformed(what: Malformed, form: u32) -> (&'static str, &'static str) {
 /// A condition that matches what this entity tag does, in one of the forms of RFC 9110. The other tags are of no stream.
 fn condition(tag: &str, form: u32) -> String {
     match form % 4 {
+        // An offset stands alone.
+        _ if tag.trim_matches('"').parse::<u64>().is_ok() => tag.to_owned(),
         0 if tag != "*" => format!("\"other\", {tag}"),
         1 if tag != "*" => format!("{tag}\t,W/\"a,b\" ,, \"\""),
         _ => tag.to_owned(),

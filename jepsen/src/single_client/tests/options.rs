@@ -83,12 +83,11 @@ impl Play {
         Self::filled("text/plain", &["aa", "bb", "cc"])
     }
 
-    /// A catch-up read with a cursor shows that the server records commit times.
+    /// A read with `since` shows that the server records commit times.
     fn with_history(content_type: &str) -> Self {
         let mut play = Self::filled(content_type, &[]);
         let empty = if content_type == "text/plain" { "" } else { "[]" };
-        let reply = changed(page(0, 0, empty), |reply| reply.details.has_cursor = true);
-        play.accepts(Call::of(read()), reply);
+        play.accepts(with(read(), |it| it.since_ms = Some(0)), page(0, 0, empty));
         play
     }
 
@@ -244,7 +243,7 @@ fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
         assert!(matches!(result, Err(Mismatch::CommitTime(..))), "{times:?}");
     }
     for at in 0..valid().body.len() {
-        let corrupt = changed(valid(), |reply| reply.base.body[at] = b'~');
+        let corrupt = changed(valid(), |reply| reply.base.body[at] = b'^');
         assert!(Play::of_messages().send(A, enveloped(), corrupt).is_err(), "{at}");
     }
 }

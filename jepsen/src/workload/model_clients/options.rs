@@ -300,8 +300,8 @@ impl<'a> Chooser<'a> {
                     1 => (*live, options.before) = (Some(self.pick(&[Live::LongPoll, Live::Sse])), Some(0)),
                     2 => (*live, *from) = (Some(self.pick(&[Live::LongPoll, Live::Sse])), SNAPSHOT.into()),
                     _ => {
-                        use Malformed::{Before, Envelope, Incarnation, Offsets, Since, Tail};
-                        options.malformed = Some(self.pick(&[Tail, Before, Since, Envelope, Offsets, Incarnation]));
+                        use Malformed::{Before, Envelope, Incarnation, Since, Tail};
+                        options.malformed = Some(self.pick(&[Tail, Before, Since, Envelope, Incarnation]));
                     }
                 }
                 options.malformed

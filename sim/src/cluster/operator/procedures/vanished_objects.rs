@@ -115,7 +115,8 @@ async fn repair(cluster: &Cluster, key: &str, bytes: Bytes, defect: Defect) {
 }
 
 fn last_owner(cluster: &Cluster) -> Option<String> {
-    cluster.cold_names().into_iter().rfind(|key| key.contains("/owner/"))
+    let is_owner = |key: &String| key.contains("/owner/") && !key.contains("/owner/claim-");
+    cluster.cold_names().into_iter().rfind(is_owner)
 }
 
 /// Why the cluster could not be restored up to these entries.
