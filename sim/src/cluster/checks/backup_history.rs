@@ -259,9 +259,10 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
         if !verified.problems.is_empty() {
             return Err(format!("the verification of an intact backup finds {:?}", verified.problems).into());
         }
-        (source, common_ms) = (cluster.empty_store(), verified.found.common_ms);
+        source = cluster.empty_store();
         let (disk, request) = (cluster.scratch().disk, restore_request(cluster, target, to_ms));
-        prepare_clone(&config, disk, store.mount(), source.mount(), request, &mut ()).await?;
+        let cloned = prepare_clone(&config, disk, store.mount(), source.mount(), request, &mut ()).await?;
+        common_ms = cloned.common_ms;
         target = Target::default();
     }
     // A restore of the latest backup must be that to its common time.
