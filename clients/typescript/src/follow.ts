@@ -348,7 +348,7 @@ export class Follow<T = unknown> implements AsyncIterable<Update<T>> {
   }
 
   /** Moves saved positions into the forks and copies that have inherited them. Returns whether there was any. */
-  async #adopt(items: Item[], signal: AbortSignal): Promise<boolean> {
+  async #adopt(items: FeedEvent, signal: AbortSignal): Promise<boolean> {
     let isAdopted = false;
     for (const { stream, error } of items) {
       const followed = this.#streams.get(stream);
