@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use node_coldstorage::backup::restore::{BackupReader, GroupFound, Progress, RestoreError, retention_warning};
 use node_dataplane::service::store_check::Custody;
+use node_membership::cluster::{IdentityError, MembershipSettings};
 use node_model::ids::{GroupId, MemberId, NodeId};
 use node_policy::config::{Config, NodeRole};
 use node_policy::decision_row::DecisionRow;
@@ -104,8 +105,7 @@ impl Plan {
             // The survivor becomes the only member, so a setting that the others have overruled now applies.
             let warning = retention_warning(config, &backup, groups).await?;
             plan.report.warnings.extend(warning);
-            let custody = Custody::new(membership.clone(), store.clone());
-            plan.is_older_copy = membership.is_alone() && custody.is_older_copy().await.map_err(RestoreError::from)?;
+            plan.is_older_copy = membership.is_alone() && is_older_copy(node, store).await?;
             plan.report
                 .warnings
                 .extend(plan.is_older_copy.then(|| OLDER_COPY.to_owned()));
@@ -205,6 +205,14 @@ impl Plan {
         }
         Ok(())
     }
+}
+
+/// Whether the S3 bucket has a claim that the directory has not made.
+async fn is_older_copy(node: &LocalNode<'_>, store: &Arc<Store>) -> Result<bool, RecoveryError> {
+    let membership = node.files.membership(MembershipSettings::of(node.config))?;
+    membership.read_location().await.map_err(IdentityError::Io)?;
+    let is_older = Custody::new(membership, store.clone()).is_older_copy().await;
+    Ok(is_older.map_err(RestoreError::from)?)
 }
 
 /// Reads the backups that groups are recovered from. A corrupt one would otherwise fail after the members are fenced.

@@ -9,6 +9,17 @@ use super::location::{Claim, Holder, Location};
 use crate::identity::UniqueId;
 
 impl ClusterMembership {
+    /// Reads the file for a node that is stopped. [`ClusterMembership::open`] has done so already.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub async fn read_location(&self) -> io::Result<()> {
+        let disk = self.0.disk.clone();
+        let reading = rt::offload(async move { Location::read(&*disk, true).await });
+        *self.0.location.lock().await = reading.await.map_err(io::Error::other)??;
+        Ok(())
+    }
+
     /// If this node has no peers, and its directory was copied since its last start: the origin of the forced recovery that
     /// tells readers of that. The copy may lack writes that they have seen.
     pub async fn relocation(&self) -> Option<UniqueId> {
