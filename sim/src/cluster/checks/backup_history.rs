@@ -265,7 +265,6 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
         common_ms = cloned.common_ms;
         target = Target::default();
     }
-    // A restore of the latest backup must be that to its common time.
     let as_of_ms = at_ms.or(common_ms);
     let is_in_gap = |group| {
         let mut own = gaps.iter().filter(|(of, _)| *of == group);
@@ -283,14 +282,7 @@ async fn restore_copy(cluster: &Cluster) -> Checked {
     // The chain is that of the last era. A gap may begin with entries that have the time of their predecessor.
     let has_chain = |group| first_era == era && !is_in_gap(group);
     let backed_up = |group| files.chain(group).end().filter(|_| has_chain(group));
-    let compared = compare(
-        cluster,
-        &restored,
-        as_of_ms.unwrap_or(u64::MAX),
-        backed_up,
-        first_era..=era,
-    )
-    .await;
+    let compared = compare(cluster, &restored, common_ms, backed_up, first_era..=era).await;
     restored.groups.shutdown().await;
     compared.map_err(|error| format!("restore to {at_ms:?}: {error}").into())
 }
@@ -320,17 +312,22 @@ async fn period_in(cluster: &Cluster, store: &SimulatedColdStore) -> Checked<(u6
 async fn compare(
     cluster: &Cluster,
     restored: &Extraction,
-    at_ms: u64,
+    common_ms: Option<u64>,
     backed_up: impl Fn(GroupId) -> Option<u64>,
     eras: RangeInclusive<usize>,
 ) -> Checked {
+    let at_ms = restored.found.at_ms.unwrap_or(u64::MAX);
     for end in &restored.found.groups {
         let (group, view) = (end.group, restored.groups.view(end.group));
         let state = state_of(&view, end.index)?;
         let backed_up = backed_up(group).unwrap_or(0);
         let check_in = |era| {
             let models = &mut cluster.checks().backups.states;
-            check(models.entry((era, group)).or_default(), at_ms, backed_up, &state)
+            let model = models.entry((era, group)).or_default();
+            // The store of a clone has whole files, so it may go beyond the common time at which the clone starts.
+            let is_due = |state: &&GroupState| common_ms.is_none_or(|ms| state.time_ms <= ms);
+            let due = model.iter().rfind(is_due).map_or(0, |state| state.index);
+            check(model, at_ms, backed_up.min(due), &state)
         };
         if let Some(Err(difference)) = eras.clone().map(check_in).reduce(Result::or) {
             return Err(format!("group {group}: {difference}").into());
