@@ -132,10 +132,10 @@ async function checkSeed(seed) {
     await assertSameState(name, twin, generator);
   }
 
-  // Many compactions give the same bytes as one.
+  // Many compactions give the same bytes as one, apart from the tokens in the offsets of events.
   await Promise.all([compact(name, "--trim", ...merging), compact(twin, ...merging)]);
   await assertSameState(name, twin, generator);
-  const snapshot = async (of) => (await fetch(`${urlOf(of)}?offset=snapshot`)).text();
+  const snapshot = async (of) => (await (await fetch(`${urlOf(of)}?offset=snapshot`)).text()).replaceAll(/~\d{16}"/g, '"');
   assert.equal(await snapshot(name), await snapshot(twin));
 }
 

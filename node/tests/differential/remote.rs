@@ -10,6 +10,8 @@ use hyper::{body::Frame, client::conn::http1};
 use net::{conn::HyperIo, rt, serve::Client};
 use node::stream::is_json;
 
+use node_testkit::server::positions;
+
 use crate::{
     answer::{Answer, CONTROL, Offsets},
     events,
@@ -79,7 +81,7 @@ impl Remote {
             for name in CONTROL {
                 if let Some(value) = events.control.get(name) {
                     let value = match name {
-                        "streamNextOffset" => known.offsets.name(value),
+                        "streamNextOffset" => known.offsets.name(&positions(value)),
                         "streamCursor" => "some".to_owned(),
                         _ => value.clone(),
                     };
@@ -159,7 +161,7 @@ impl Remote {
             let value = match name {
                 // Event streams return the requested offset.
                 "stream-next-offset" if step.live == Some("sse") && answer.ok() => "some".to_owned(),
-                "stream-next-offset" => known.offsets.name(&value),
+                "stream-next-offset" => known.offsets.name(&positions(&value)),
                 "stream-cursor" => "some".to_owned(),
                 "etag" => {
                     if answer.ok() && step.method != "GET" {

@@ -192,7 +192,7 @@ mod tests {
     fn an_event_has_the_end_of_its_append_or_the_cut_of_a_fork() {
         let accepts = |cut, offset: u64| {
             let mut read = message(Kind::Event, 2);
-            read["headers"]["offset"] = format!("{offset:020}").into();
+            read["headers"]["offset"] = format!("{offset:020}~7").into();
             let stream = String::new();
             Target { stream, cut }.check(LEN, &[read], true).is_ok()
         };

@@ -7,6 +7,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use net::{conn::HyperIo, rt, serve::Client};
+use node_testkit::server::positions;
 use serde_json::{Value, json};
 
 use super::step::{Acks, Step, Token, WAKES};
@@ -226,9 +227,12 @@ impl<'a> Remote<'a> {
             "wake_id" | "token" | "callback_token" | "generation" | "created_at" | "ts" | "kid" | "x" | "message" => {
                 if value.is_string() { "a string" } else { "a number" }.to_owned()
             }
-            "acked_offset" | "tail_offset" if text.chars().all(|digit| matches!(digit, '0' | '_')) => "0".to_owned(),
+            "acked_offset" | "tail_offset" if positions(&text).chars().all(|digit| matches!(digit, '0' | '_')) => {
+                "0".to_owned()
+            }
             "acked_offset" | "tail_offset" => {
-                let known = self.offsets.iter().find(|(_, offset)| **offset == text);
+                let text = positions(&text);
+                let known = self.offsets.iter().find(|(_, offset)| positions(offset) == text);
                 known.map_or(text, |(records, _)| format!("{records} records"))
             }
             _ => text
