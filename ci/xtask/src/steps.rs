@@ -111,9 +111,8 @@ pub const STEPS: &[Step] = &[
         .installs(&["ci/suites/client-faults/run install"]),
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
         .only_in_full(&["clients/typescript/src/"]).installs(&["ci/suites/client-faults/run install bun deno workerd"]),
-    // Its browser tests time out on a busy machine, and cannot be changed.
-    Step::new("compatibility", "the guides, examples and clients of earlier releases, and an upgrade from the last one", |shell| script(shell, "ci/release/compatibility/run")).needs(SERVER).after(&["tools", "clients", "client-runtimes", "packages", "kubernetes", "stores", "examples", "chat-recovery", "typescript", "next", "python-faults"]).in_background()
-        .only_in_full(&["ci/release/compatibility/", "clients/typescript/src/", "clients/python/src/"]).installs(&["ci/release/compatibility/run install"]),
+    Step::new("compatibility", "the guides of the previous release, and an upgrade from it", |shell| script(shell, "ci/release/compatibility/run")).needs(SERVER).after(&["tools", "guides", "examples", "clients"]).in_background()
+        .only_in_full(&["ci/release/compatibility/"]).installs(&["ci/release/compatibility/run install"]),
     // It fills disks as fast as it can, so only simulations run beside it.
     Step::new("cluster", "seven servers whose processes, links, disks, clocks and zones fail while replicas move", cluster).needs(BOTH_BUILDS).after(&["clients", "client-runtimes", "packages", "kubernetes", "monitoring", "stores", "examples", "chat-recovery", "typescript", "ecosystem", "next", "python", "python-faults", "compatibility"]).in_background()
         .only_in_full(&["jepsen/src/runner/"]).installs(&["ci/build/prepare cluster"]),

@@ -4,9 +4,8 @@ use std::{collections::BTreeMap, fs};
 
 use super::{assert_none, repository_files, root};
 
-/// Files whose paths are those of earlier releases, or examples.
+/// Files whose paths are examples.
 const UNCHECKED: &[&str] = &[
-    "ci/release/compatibility/corrected/",
     "ci/xtask/src/selection.rs",
     "ci/xtask/tests/integration/tidy/links.rs",
 ];

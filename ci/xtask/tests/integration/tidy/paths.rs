@@ -4,14 +4,8 @@ use std::fs;
 
 use super::{assert_none, repository_files, root};
 
-/// Files whose paths are those of earlier releases, or examples.
-const UNCHECKED: &[&str] = &[
-    "ci/release/compatibility/corrected/",
-    "ci/xtask/tests/integration/tidy/paths.rs",
-];
-
-/// What precedes a path of an earlier release in the check of compatibility.
-const IN_EARLIER_RELEASE: &[&str] = &["run_previous ", "$previous/", "$previous\"/", "$source/"];
+/// Its paths are examples.
+const UNCHECKED: &str = "ci/xtask/tests/integration/tidy/paths.rs";
 
 /// The words that the shell makes of a word with braces.
 fn expand(word: &str) -> Vec<String> {
@@ -30,7 +24,7 @@ fn mentioned(line: &str) -> Vec<String> {
     let mut paths = Vec::new();
     for (start, _) in line.match_indices("ci/") {
         let (before, rest) = line.split_at(start);
-        if before.ends_with(is_in_name) || IN_EARLIER_RELEASE.iter().any(|prefix| before.ends_with(prefix)) {
+        if before.ends_with(is_in_name) {
             continue;
         }
         let end = rest.find(|letter| !is_in_name(letter) && !"/{},*$".contains(letter));
@@ -54,10 +48,7 @@ fn paths_are_found_in_prose_and_in_scripts() {
             r#"cp "$root"/ci/a/{b,c}.txt ci/d/*.mjs ci/e/x-$1"#,
             &["ci/a/b.txt", "ci/a/c.txt", "ci/d", "ci/e"],
         ),
-        (
-            r#"run_previous ci/a; cp ci/b "$previous/ci/c"; .ci/run; oci/d"#,
-            &["ci/b"],
-        ),
+        ("cp ci/b .; .ci/run; oci/d", &["ci/b"]),
     ] {
         assert_eq!(mentioned(line), expected, "{line}");
     }
@@ -73,7 +64,7 @@ fn every_mentioned_path_in_ci_exists() {
     };
     let (mut broken, mut count) = (Vec::new(), 0);
     for file in &files {
-        if UNCHECKED.iter().any(|prefix| file.starts_with(prefix)) {
+        if file == UNCHECKED {
             continue;
         }
         let bytes = fs::read(root().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));
