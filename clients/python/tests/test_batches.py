@@ -10,7 +10,7 @@ import pytest
 from holdfast_server import start_server
 from support import eventually, sign, state
 
-from holdfast import AccessDenied, AsyncHoldfast, NotFound
+from holdfast import AccessDenied, AsyncHoldfast, InvalidRequest, NotFound
 from holdfast._batcher import Write
 
 WORDS = [f"{number}é " for number in range(5)]
@@ -83,6 +83,13 @@ async def test_rejected_route_falls_back_to_single_requests(proxy, name, status)
         (status == "reset" or request.reply(status)) if request.is_batch else request.forward()
     )
     await respond_all(proxy.url, name, 6)
+
+
+async def test_size_limit_of_a_proxy_is_no_outage(proxy, name):
+    proxy.handle = lambda request: request.reply(413)
+    async with AsyncHoldfast(proxy.url) as client:
+        with pytest.raises(InvalidRequest, match="too large"):
+            await client.stream(name).append("large")
 
 
 async def test_lost_and_cut_responses_store_nothing_twice(proxy, name):

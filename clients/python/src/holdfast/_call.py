@@ -9,7 +9,7 @@ from typing import Any
 
 import aiohttp
 
-from ._errors import UNEXPECTED_RESPONSE, HoldfastError, OutcomeUnknown, Unavailable
+from ._errors import TOO_LARGE, UNEXPECTED_RESPONSE, HoldfastError, OutcomeUnknown, Unavailable
 from ._node import Node
 from ._request import Response
 from ._runtime import Coro
@@ -95,7 +95,7 @@ def is_success(call: Call, response: Response) -> bool:
 
 def is_temporary(error: HoldfastError) -> bool:
     if error.code == UNEXPECTED_RESPONSE:
-        return error.status not in (401, 413, 431)
+        return error.status not in (401, *TOO_LARGE)
     return error.status == 408 or (isinstance(error, Unavailable) and error.code not in _LASTING)
 
 

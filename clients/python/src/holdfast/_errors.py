@@ -107,6 +107,8 @@ def failure_in(error: BaseException) -> FailResponse | None:
 # The codes with which a request reports that its incarnation of a stream no longer exists.
 DELETED = ("stream_not_found", "stream_gone", "incarnation_mismatch")
 UNEXPECTED_RESPONSE = "unexpected_response"
+# These concern the request, also if a proxy has sent them.
+TOO_LARGE = (413, 431)
 
 _BY_STATUS = {401: AccessDenied, 403: AccessDenied, 404: NotFound, 409: Conflict, 410: NotFound, 412: Conflict}
 _BY_CODE = {"stream_closed": StreamClosed, UNEXPECTED_RESPONSE: Unavailable}
@@ -124,8 +126,11 @@ def error_of(url: str, status: int, headers: Mapping[str, str], body: Any) -> Ho
             message = f"the response of {url} ({status}, {content_type}) is not Holdfast's; check the URL"
             if "location" in headers:
                 message += f", which redirects to {headers['location'].partition('?')[0]}"
+            if status in TOO_LARGE:
+                message = f"a proxy at {url} has rejected the request as too large ({status})"
     default = InvalidRequest if 400 <= status < 429 else Unavailable
-    error = (_BY_CODE.get(code) or _BY_STATUS.get(status) or default)(code, message)
+    kind = InvalidRequest if status in TOO_LARGE else _BY_CODE.get(code) or _BY_STATUS.get(status) or default
+    error = kind(code, message)
     error.status = status
     error.headers = {name.lower(): value for name, value in headers.items()}
     error.details = details
