@@ -7,7 +7,9 @@ use harness::Signal;
 use super::{
     cluster::{Cluster, Node},
     dataset::{Dataset, send, write},
-    directory, run,
+    directory,
+    gateway::Gateway,
+    run,
 };
 
 #[test]
@@ -26,6 +28,36 @@ fn copies_of_a_data_directory_are_rejected_and_replaced() {
 
         two_histories(&mut cluster).await;
         dataset.verify(&cluster).await;
+    });
+}
+
+#[test]
+fn an_older_copy_of_a_single_node_replaces_its_original_only_with_consent() {
+    run(async {
+        let s3 = Gateway::start("procedures-older-copy").await;
+        let mut cluster = Cluster::of(&[1, 2]);
+        for id in [1, 2] {
+            s3.configure(cluster[id].set("server.node_id", 1));
+        }
+        cluster[1].start_ready();
+        write(&cluster[1], "PUT", "/shelf", &[], "").await;
+        cluster[1].stop();
+        directory::copy(&cluster[1].data_dir(), &cluster[2].data_dir());
+        cluster[1].start_ready();
+        write(&cluster[1], "PUT", "later", &[], "in the backup").await;
+        cluster[1].stop();
+
+        let rejected = cluster[2].start_and_exit();
+        assert!(
+            rejected.code != Some(0) && rejected.stderr.contains("older copy"),
+            "{rejected:?}"
+        );
+        cluster[2].offline("recover").await.assert(1, &["older copy", "--yes"]);
+        cluster[2].offline("recover --yes").await.assert(0, &[]);
+        cluster[2].start_ready();
+        cluster[2].responds("/shelf/later", 200, "in the backup").await;
+        cluster[2].stop();
+        assert_ne!(cluster[1].start_and_exit().code, Some(0));
     });
 }
 

@@ -5,10 +5,7 @@ use std::{collections::BTreeMap, fs};
 use super::{assert_none, repository_files, root};
 
 /// Files whose paths are examples.
-const UNCHECKED: &[&str] = &[
-    "ci/xtask/src/selection.rs",
-    "ci/xtask/tests/integration/tidy/links.rs",
-];
+const UNCHECKED: &[&str] = &["ci/xtask/src/selection.rs", "ci/xtask/tests/integration/tidy/links.rs"];
 
 /// The lines of a page that are outside of code blocks.
 fn prose(page: &str) -> Vec<&str> {

@@ -101,6 +101,9 @@ fn a_mirror_deletes_only_unmodified_copies_from_its_source() {
         new.expect(&mirror, b"", 0, "kept 3 streams").await;
         let names = new.succeed("ls chat", b"").await;
         assert_eq!(names, b"chat/continued\nchat/own\nchat/own-copy\nchat/stays\n");
+        // This is no move back, so the flag changes nothing.
+        new.expect(&(mirror + " --allow-reverse"), b"", 0, "kept 3 streams")
+            .await;
     });
 }
 

@@ -277,6 +277,31 @@ fn an_import_and_its_origin_keep_their_formats() {
     }
 }
 
+/// Golden.
+#[test]
+fn a_copy_keeps_where_the_offsets_of_its_source_end() {
+    let source = TestStream::stream("text/plain").token();
+    let command = import(0, &[("abc", 3)]).importing(|import| {
+        (import.source.incarnation, import.records_end) = (source.into(), true);
+    });
+    assert_eq!(command.log_format(), 13);
+    let mut copy = TestStream::stream("text/plain");
+    copy.apply(&command);
+    copy.apply(&append("d"));
+
+    let (name, row) = (command.stream, row(&copy).clone());
+    let accepts = |offset, token| row.has_copied(Offset(offset), token);
+    assert!(accepts(3, source) && !accepts(4, source) && !accepts(3, IncarnationToken::of_deleted(&name, 1)));
+    let stored = row.encode();
+    assert_eq!(StreamRow::decode(&stored).as_ref(), Ok(&row));
+    let rows = [ImageRow::Stream { name, row }];
+    let block = encode_rows(&rows);
+    assert_eq!(decode_rows(&block).unwrap(), rows);
+    for (bytes, version) in [(stored, 5), (block, 7)] {
+        assert!(bytes[0] == version && bytes.ends_with(&[3]), "{bytes:?}");
+    }
+}
+
 proptest! {
     #[test]
     fn a_copy_answers_as_its_source_after_any_passes_and_repetitions(
