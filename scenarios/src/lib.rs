@@ -35,7 +35,6 @@ mod erasure;
 mod execution;
 pub mod exemptions;
 pub mod exploratory;
-pub mod explore;
 mod extended_reads;
 mod fault_scope;
 mod features;

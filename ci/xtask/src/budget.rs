@@ -1,4 +1,4 @@
-//! A fixed list of simulator runs, by which mutants and coverage are measured.
+//! A fixed list of simulator runs, by which coverage is measured.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::shell::{Shell, word};
 /// The scenario that gets most of a budget.
 pub const SWARM: &str = "swarm";
 
-/// A scenario that is too slow to run for every mutant.
+/// A scenario that is too slow with instrumentation.
 const LONG: &str = "one-to-thirty";
 
 /// One seed of one scenario.

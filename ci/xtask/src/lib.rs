@@ -10,8 +10,8 @@
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
 //! | `reverts`, `test_programs` | seeded bugs that revert a fix; the executables with tests |
-//! | [`mutants`], [`coverage`], [`budget`] | the simulator's detection rate for mechanical mutations; the code that it reaches; the runs of both |
-//! | [`engines`], [`explore`] | the simulator's other engines; a comparison of its searches |
+//! | [`coverage`], [`budget`] | the code that the simulator reaches; the runs by which that is measured |
+//! | [`engines`] | the simulator's other engines |
 //!
 //! The tests of this crate also check the rules of the architecture and the documents.
 
@@ -21,9 +21,7 @@ pub mod budget;
 pub mod bugs;
 pub mod coverage;
 pub mod engines;
-pub mod explore;
 pub mod layers;
-pub mod mutants;
 pub mod planted;
 mod reverts;
 pub mod runner;

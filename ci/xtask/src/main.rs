@@ -6,7 +6,7 @@ use anyhow::Result;
 use ci::selection::{Scope, Selection};
 use ci::shell::Shell;
 use ci::steps::{self, QUICK, STEPS};
-use ci::{coverage, engines, explore, mutants, planted, runner, servers};
+use ci::{coverage, engines, planted, runner, servers};
 use clap::Parser;
 
 /// Development tasks of Holdfast.
@@ -38,9 +38,6 @@ enum Task {
     Quick,
     /// Test the simulator with the seeded bugs in scenarios/planted/.
     Planted(planted::Arguments),
-    /// Measure how many mechanical mutations of the product the simulator detects.
-    #[command(long_about = mutants::HELP)]
-    Mutants(mutants::Arguments),
     /// List the functions and error branches of `node` that the simulator does not reach.
     #[command(long_about = coverage::HELP)]
     Coverage(coverage::Arguments),
@@ -50,8 +47,6 @@ enum Task {
         #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
         arguments: Vec<String>,
     },
-    /// Compare the simulator's guided search with random sampling.
-    Explore(explore::Arguments),
     /// Run a command with real servers, whose URLs are in its environment.
     Servers(servers::Arguments),
 }
@@ -85,10 +80,8 @@ fn run(task: Task) -> Result<()> {
         }
         Task::Quick => run_steps(Selection::Named(QUICK.map(String::from).into()), false),
         Task::Planted(arguments) => planted::run(&shell, &arguments),
-        Task::Mutants(arguments) => mutants::run(&shell, &arguments),
         Task::Coverage(arguments) => coverage::run(&shell, &arguments),
         Task::Engines { arguments } => engines::run(&shell, &arguments),
-        Task::Explore(arguments) => explore::run(&shell, &arguments),
         Task::Servers(arguments) => servers::run(&arguments),
     }
 }

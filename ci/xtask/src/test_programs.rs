@@ -12,15 +12,9 @@ use crate::shell::{Shell, word};
 /// The line of `cargo --message-format=json` for an executable.
 #[derive(Deserialize)]
 struct Artifact {
-    target: Target,
     profile: Profile,
     executable: PathBuf,
     manifest_path: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct Target {
-    name: String,
 }
 
 #[derive(Deserialize)]
@@ -30,7 +24,6 @@ struct Profile {
 
 /// An executable with tests.
 pub(crate) struct TestProgram {
-    pub(crate) name: String,
     pub(crate) path: PathBuf,
     /// The directory of its package.
     pub(crate) directory: PathBuf,
@@ -55,7 +48,6 @@ impl TestProgram {
             .lines()
             .filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
         let program = |artifact: Artifact| Self {
-            name: artifact.target.name,
             path: artifact.executable,
             directory: artifact.manifest_path.with_file_name(""),
         };

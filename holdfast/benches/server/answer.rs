@@ -144,9 +144,3 @@ impl Reader {
         }
     }
 }
-
-/// Reads a stream of this length over one connection, and discards it.
-pub(crate) async fn read_all(authority: &str, name: &str, whole: usize) {
-    let length = Reader::connect(authority).await.read(name).await;
-    assert_eq!(length, whole, "the length of stream {name}");
-}

@@ -1,4 +1,4 @@
-//! Cost of moving data to a bucket, and of reading it there. By default the bucket is served by moto, a Python process on the
+//! Cost of moving data to a bucket. By default the bucket is served by moto, a Python process on the
 //! same cores, so requests to it are slower than to a real store.
 
 use std::fs;
@@ -17,12 +17,8 @@ use serde_json::{Value, json};
 use crate::cpu_timer::CpuTimer;
 use crate::load::Load;
 use crate::moto::Moto;
-use crate::paired::{cost_ratio, report_ratio};
 use crate::processes::{Usage, cpu_us, cpu_us_of, start};
 use crate::{KIB, answer, report, sink, write_large};
-
-/// Data moves soon after it was appended.
-const SOON: &str = "hot_age = \"1s\"\nevery = \"500ms\"\nrecord_every = \"2s\"\n";
 
 /// A bucket, and nodes that use it.
 struct Bucket {
@@ -67,27 +63,6 @@ pub(crate) async fn stats(server: &Server) -> Value {
     let request = Request::get(url).body(Full::new(Bytes::new())).expect("a request");
     let answer = Client::default().call(request, Duration::from_secs(10)).await;
     serde_json::from_slice(answer.expect("an answer").body()).expect("JSON")
-}
-
-/// Waits until almost all data has moved and is backed up.
-async fn moved(server: &Server) {
-    let began = Instant::now();
-    loop {
-        let now = stats(server).await;
-        let behind = now["groups"].as_array().into_iter().flatten().any(|group| {
-            let recorded = group["sweep"]["recorded_entries"].as_u64().unwrap_or(0);
-            recorded == 0
-        });
-        if now["total"]["hot_bytes"].as_u64() == Some(0) && !behind {
-            // Another round, which backs up the last moves.
-            return net::rt::sleep(Duration::from_secs(4)).await;
-        }
-        assert!(
-            began.elapsed() < Duration::from_secs(300),
-            "the data does not move: {now}"
-        );
-        net::rt::sleep(Duration::from_millis(200)).await;
-    }
 }
 
 /// Data moves at the next check, and trimmed data is compacted and deleted within seconds. Other settings have their defaults.
@@ -209,117 +184,4 @@ pub(crate) async fn flush(bench: &str, nodes: usize, load: &Load) {
         })
     });
     report(bench, &summaries.join(" · "), figures.collect());
-}
-
-/// The CPU time to append, tier and back up `mib` MiB of random bytes, relative to a log format without compression.
-pub(crate) async fn incompressible(mib: usize) {
-    let folder = tempfile::tempdir().expect("a directory");
-    let endpoint = format!("http://{}", sink::serve().await);
-    let [compressing, plain] = [("compressing", ""), ("plain", "[raft]\nlog_format = 10\n")]
-        .map(|(name, raft)| start(folder.path(), name, 1, &(sections(&endpoint, name, SOON) + raft)));
-    let cost = async |servers: &Vec<Server>| {
-        let timer = CpuTimer::start(servers);
-        write_large(&servers[0].authority, "random", mib, 64 * KIB).await;
-        moved(&servers[0]).await;
-        timer.elapsed_us() as f64
-    };
-    let ratio = cost_ratio(9, &compressing, &plain, cost).await;
-    report_ratio("incompressible", "CPU relative to log format 10", ratio);
-}
-
-async fn traffic(server: &Server) -> Value {
-    stats(server).await["traffic"].clone()
-}
-
-/// Reads a stream of `mib` MiB from the bucket, with empty caches.
-pub(crate) async fn catch_up(mib: usize) {
-    let bucket = Bucket::new();
-    let mut server = bucket.start("history", &bucket.sections("history", SOON));
-    write_large(&server.authority, "history", mib, 64 * KIB).await;
-    moved(&server).await;
-    server.kill();
-    server.start_ready().unwrap();
-    let (began, cpu) = (Instant::now(), server.cpu_us());
-    answer::read_all(&server.authority, "history", mib * KIB * KIB).await;
-    let seconds = began.elapsed().as_secs_f64();
-    let cpu_ms = (server.cpu_us() - cpu) as f64 / 1e3 / mib as f64;
-    let gets = traffic(&server).await["gets"].as_u64().unwrap_or(0);
-    report(
-        "cold-catch-up",
-        &format!(
-            "{mib} MiB from the bucket: {:.0} MiB/s · {cpu_ms:.2} ms CPU a MiB · {gets} gets",
-            mib as f64 / seconds
-        ),
-        json!({ "mib": mib, "mib_per_second": mib as f64 / seconds, "cpu_ms_per_mib": cpu_ms, "gets": gets }),
-    );
-}
-
-/// Counts the requests to the bucket for appends to many streams.
-pub(crate) async fn puts(streams: usize, mib: usize) {
-    let bucket = Bucket::new();
-    let rarely = "hot_age = \"10s\"\n";
-    let server = bucket.start("puts", &bucket.sections("puts", rarely));
-    let load = Load {
-        streams,
-        span: Duration::from_secs(240),
-        ..Load::default()
-    };
-    let run = load
-        .append_count(std::slice::from_ref(&server.authority), mib * KIB)
-        .await;
-    moved(&server).await;
-    let traffic = traffic(&server).await;
-    let puts = traffic["puts"].as_u64().unwrap_or(0);
-    let gib = run.acknowledged() as f64 / KIB as f64 / KIB as f64;
-    report(
-        "puts",
-        &format!(
-            "{gib:.2} GiB in appends of 1 KiB to {streams} streams: {puts} puts, {:.0} a GiB",
-            puts as f64 / gib
-        ),
-        json!({ "streams": streams, "gib": gib, "puts": puts, "puts_per_gib": puts as f64 / gib, "traffic": traffic }),
-    );
-}
-
-/// Restores a node that lost its disk from the bucket.
-pub(crate) async fn restore(streams: usize, body: usize) {
-    let bucket = Bucket::new();
-    let sections = bucket.sections("restore", SOON);
-    let mut server = bucket.start("lost", &sections);
-    let load = Load {
-        body,
-        ..Load::default()
-    };
-    load.create(&server.authority, streams).await;
-    moved(&server).await;
-    server.kill();
-    fs::remove_dir_all(server.data_dir()).expect("its data");
-
-    let config = server.write_config().unwrap();
-    let began = Instant::now();
-    let prepared = Command::new(env!("CARGO_BIN_EXE_holdfast"))
-        .args(["restore", "--yes", "--config"])
-        .arg(&config)
-        .env("BENCH_SECRET", "secret")
-        .output()
-        .expect("the program");
-    assert!(
-        prepared.status.success(),
-        "{}",
-        String::from_utf8_lossy(&prepared.stderr)
-    );
-    let preparing = began.elapsed().as_secs_f64();
-    server.start_ready().unwrap();
-    let restored = began.elapsed().as_secs_f64();
-    let there = stats(&server).await;
-    let gib = (streams * body) as f64 / f64::from(1 << 30);
-    let cold = there["total"]["cold_bytes"].as_u64().unwrap_or(0) + there["total"]["hot_bytes"].as_u64().unwrap_or(0);
-    assert_eq!(cold, (streams * body) as u64, "all data was restored");
-    report(
-        "restore",
-        &format!(
-            "{gib:.2} GiB in {streams} streams: serving {restored:.1} s after it began ({preparing:.1} s of them waiting for heartbeats)"
-        ),
-        json!({ "streams": streams, "gib": gib, "restored_after_s": restored, "preparing_s": preparing }),
-    );
 }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use http::Request;
 use serde_json::json;
 
-use crate::{load, paired::report_ratio, processes, quartiles, report};
+use crate::{load, processes, quartiles, report};
 
 /// Of 50 bytes each: an array has about 1 MB.
 const MESSAGES_PER_ARRAY: usize = 20_000;
@@ -129,4 +129,9 @@ async fn run(arguments: &[&str]) -> (Duration, u64) {
     }
     assert!(child.wait().expect("its status").success(), "{arguments:?}");
     (began.elapsed(), peak)
+}
+
+fn report_ratio(name: &str, what: &str, [low, ratio, high]: [f64; 3]) {
+    let sentence = format!("{what}: {ratio:.3} (quartiles {low:.3} and {high:.3})");
+    report(name, &sentence, json!({ "ratio": ratio, "quartiles": [low, high] }));
 }

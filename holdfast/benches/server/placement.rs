@@ -1,4 +1,4 @@
-//! What more nodes gain and cost: disk space, CPU per append, appends during a rebalance, and readers on an edge node.
+//! What more nodes gain and cost: CPU per append, appends during a rebalance, and readers on an edge node.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -20,14 +20,6 @@ const GROUPS: &str = "cluster.groups = 16";
 /// The default of `cluster.voters`.
 const VOTERS: usize = 3;
 
-/// A sixteenth of the default segment and of the dead bytes that logs may retain, so that 256 MiB of data behave as 4 GiB do.
-const SMALL_SEGMENTS: &str = "
-journal.segment = '4MiB'
-raft.keep_bytes = '1MiB'
-http.max_body = '1MiB'
-index.flush_interval = '1s'
-";
-
 /// Disk usage counts as final when it has not changed by a MiB for this long, which is several rounds of maintenance.
 const COMPACTED_AFTER: Duration = Duration::from_secs(6);
 
@@ -40,29 +32,6 @@ const BUSY_FACTOR: usize = 10;
 
 /// The longest wait for a balanced placement.
 const BALANCED_WITHIN: Duration = Duration::from_secs(300);
-
-/// Three nodes store `mib` MiB, and grow to six and twelve. Measures the data directories after compaction.
-pub(crate) async fn disk(mib: usize) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let settings = format!("{GROUPS}{SMALL_SEGMENTS}");
-    let mut servers = start(folder.path(), "data", 3, &settings);
-    fill(&servers, mib).await;
-    for nodes in [6, 12] {
-        while servers.len() < nodes {
-            join(folder.path(), &mut servers, &settings);
-        }
-        until_balanced(&servers).await;
-        let used_mib = compacted_mib(&servers).await;
-        let most_mib = used_mib.iter().max().expect("a node");
-        let share = *most_mib as f64 / mib as f64;
-        report(
-            "placement-disk",
-            &format!("{nodes} nodes, {mib} MiB: the fullest uses {most_mib} MiB · share {share:.2}"),
-            json!({ "nodes": nodes, "mib": mib, "used_mib": used_mib, "share": share }),
-        );
-    }
-    kill(servers);
-}
 
 /// Measures the CPU time of all nodes per append, with three, six and twelve nodes. Clients connect to all of them.
 pub(crate) async fn cpu(load: &Load) {

@@ -1,4 +1,4 @@
-//! Pools of pull-wake workers: their throughput, the effect of a slow job on other streams, and the cost of a claim.
+//! Pools of pull-wake workers, and their throughput.
 
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use crate::cpu_timer::CpuTimer;
 use crate::load::{Load, connection};
 use crate::processes::{self, Usage};
-use crate::{paired, quartiles, report};
+use crate::{quartiles, report};
 
 const SUBSCRIPTION: &str = "__ds/subscriptions/pool";
 const WAKE_STREAM: &str = "wakes";
@@ -187,87 +187,6 @@ pub(crate) async fn throughput(streams: usize, workers: usize) {
     );
 }
 
-/// The time from an append to the start of its job on three nodes, during a job of 10 s relative to without one.
-pub(crate) async fn slow_job() {
-    const SLOW_JOB: Duration = Duration::from_secs(10);
-    const WORKERS: usize = 4;
-    let folder = tempfile::tempdir().expect("a directory");
-    let servers = processes::start(folder.path(), "data", 3, "");
-    let writer = Worker::new(&servers[0]);
-    writer.subscribe(WORKERS).await;
-    let streams = ["jobs/a", "jobs/b", "jobs/c", "jobs/d", SLOW];
-    for stream in streams {
-        writer.call("PUT", stream, &Value::Null).await;
-    }
-    let started = Notify::new();
-    let latencies_ms = RefCell::new([Vec::new(), Vec::new()]);
-    let measure = async {
-        for is_slow in [false, true, false, true] {
-            let end = Instant::now() + SLOW_JOB;
-            if is_slow {
-                writer.call("POST", SLOW, &json!(1)).await;
-            }
-            for stream in streams[..4].iter().cycle().take_while(|_| Instant::now() < end) {
-                // Longer than a leader batches notifications, so that each append finds the cluster idle.
-                rt::sleep(Duration::from_millis(100)).await;
-                let began = Instant::now();
-                join(writer.call("POST", stream, &json!(1)), started.notified()).await;
-                latencies_ms.borrow_mut()[usize::from(is_slow)].push(began.elapsed().as_secs_f64() * 1e3);
-            }
-        }
-    };
-    let pool: Vec<Worker<'_>> = servers.iter().cycle().take(WORKERS).map(Worker::new).collect();
-    rt::race(
-        measure,
-        join_all(pool.iter().map(|worker| worker.serve(SLOW_JOB, &started))),
-    )
-    .await;
-    let [without_ms, with_ms] = latencies_ms.take().map(|times| quartiles(times)[1]);
-    let ratio = with_ms / without_ms;
-    report(
-        "slow-job",
-        &format!(
-            "p50 {with_ms:.1} ms from append to job during a slow job, {without_ms:.1} ms without · ratio {ratio:.2}"
-        ),
-        json!({ "p50_ms": with_ms, "p50_ms_without": without_ms, "ratio": ratio }),
-    );
-}
-
-/// The CPU time of a claim and its acknowledgement, on nodes with `few` and with `many` pending streams.
-pub(crate) async fn claim_cost(few: usize, many: usize) {
-    const SPAN: Duration = Duration::from_secs(2);
-    const IDLE_CPU_US: u64 = 100_000;
-    let folder = tempfile::tempdir().expect("a directory");
-    let servers =
-        [few, many].map(|streams| processes::start(folder.path(), &format!("pending-{streams}"), 1, "").remove(0));
-    let workers = servers.each_ref().map(Worker::new);
-    for (worker, streams) in workers.iter().zip([few, many]) {
-        worker.subscribe(2).await;
-        worker.fill(streams).await;
-    }
-    // The journal and the index are still compacted for a while after so many streams were created.
-    loop {
-        let before = processes::cpu_us(&servers);
-        rt::sleep(SPAN).await;
-        if processes::cpu_us(&servers) - before < IDLE_CPU_US {
-            break;
-        }
-    }
-    let cpu_us = async |worker: &Worker<'_>| {
-        let before = worker.server.cpu_us();
-        let per_second = worker.work_off(None, SPAN).await;
-        (worker.server.cpu_us() - before) as f64 / (per_second * SPAN.as_secs_f64())
-    };
-    let [low, ratio, high] = paired::cost_ratio(9, &workers[1], &workers[0], cpu_us).await;
-    report(
-        "claim-cost",
-        &format!(
-            "{many} pending streams relative to {few}: {ratio:.2} times the CPU (quartiles {low:.2} and {high:.2})"
-        ),
-        json!({ "streams": [few, many], "ratio": ratio, "quartiles": [low, high] }),
-    );
-}
-
 /// Creates the subscription and the backlog for [`empty_jobs`].
 pub(crate) async fn prepare_empty_jobs(server: &Server) {
     let worker = Worker::new(server);
@@ -282,23 +201,4 @@ pub(crate) async fn empty_jobs(server: &Server, span: Duration) -> (f64, f64) {
     let per_second: f64 = join_all((0..EMPTY_JOB_WORKERS).map(work)).await.into_iter().sum();
     let jobs = per_second * began.elapsed().as_secs_f64();
     (timer.elapsed_us() as f64 / jobs, per_second)
-}
-
-/// The CPU time of an empty job, relative to that of a short append with as many clients.
-pub(crate) async fn job_cost() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let servers = processes::start(folder.path(), "data", 1, "");
-    prepare_empty_jobs(&servers[0]).await;
-    let load = Load {
-        connections: EMPTY_JOB_WORKERS,
-        body: 50,
-        span: Duration::from_secs(1),
-        ..Load::default()
-    };
-    let mut ratios = Vec::new();
-    for _ in 0..7 {
-        let (job_us, _) = empty_jobs(&servers[0], load.span).await;
-        ratios.push(job_us / paired::append_cpu_us(&servers, &load).await);
-    }
-    paired::report_ratio("job-cost", "CPU of an empty job, in appends", quartiles(ratios));
 }

@@ -100,11 +100,6 @@ pub(crate) fn cpu_us_of(process: &str) -> u64 {
     (ticks(11) + ticks(12)) * 10_000
 }
 
-/// Whether there is another server to measure: see [`peer`].
-pub(crate) fn has_peer() -> bool {
-    std::env::var_os("PEER").is_some()
-}
-
 /// Starts another server of the protocol for comparison: the program in `PEER`, with the arguments of Electric's server (`cargo
 /// install durable-streams`, the program is `durable-streams-server`).
 pub(crate) fn peer(folder: &Path) -> Option<Server> {
@@ -125,17 +120,6 @@ pub(crate) fn peer(folder: &Path) -> Option<Server> {
 /// Starts one node, or a cluster of several, with additional settings, and waits until they are ready.
 pub(crate) fn start(folder: &Path, name: &str, nodes: usize, settings: &str) -> Vec<Server> {
     start_program(program(), folder, name, nodes, settings)
-}
-
-/// The same with the build in `BASELINE`, if that is set.
-pub(crate) fn start_baseline(folder: &Path, nodes: usize, settings: &str) -> Option<Vec<Server>> {
-    let program = std::env::var_os("BASELINE")?;
-    Some(start_program(program, folder, "baseline", nodes, settings))
-}
-
-/// Starts one node of the build in `BASELINE`, if that is set.
-pub(crate) fn baseline(folder: &Path) -> Option<Server> {
-    start_baseline(folder, 1, "")?.pop()
 }
 
 /// Starts another node of the cluster that [`start`] returned, without waiting for it.

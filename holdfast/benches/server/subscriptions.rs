@@ -1,4 +1,4 @@
-//! The cost of subscriptions for appends and at idle, their creation time, and the rate and latency of webhooks.
+//! The rate and latency of webhooks.
 
 use std::slice;
 use std::sync::Arc;
@@ -17,103 +17,7 @@ use tokio::sync::Notify;
 use crate::generator::{closed_loop, run_clients};
 use crate::load::{Load, RequestError, connection, send};
 use crate::processes::{self, Usage};
-use crate::{null, paired, quartiles, report, start_one};
-
-/// Rounds of a comparison. Its result is their median.
-const ROUNDS: usize = 21;
-
-const WAKE_STREAM: &str = "wakes";
-
-/// CPU per append with `patterns` patterns that do not match, relative to a node without subscriptions; and that of this node
-/// relative to the build in `BASELINE`.
-pub(crate) async fn appends(patterns: usize) {
-    let folder = tempfile::tempdir().expect("a directory");
-    let [plain, watched] = ["plain", "watched"].map(|name| processes::start(folder.path(), name, 1, "").remove(0));
-    let pattern = |number: usize| match number % 3 {
-        0 => pull_wake("pattern", json!(format!("other-{number}/*"))),
-        1 => pull_wake("pattern", json!(format!("*/other-{number}"))),
-        _ => pull_wake("pattern", json!(format!("**/other-{number}"))),
-    };
-    create_stream(&connection(), &watched.authority, WAKE_STREAM).await;
-    subscribe_all(&watched, patterns, pattern).await;
-    let what = format!("{patterns} patterns that do not match, relative to none");
-    compare_appends(&what, &watched, &plain).await;
-    if let Some(baseline) = processes::baseline(folder.path()) {
-        // A new node, because the other has stored more than the baseline.
-        let plain = start_one(folder.path());
-        compare_appends("no subscriptions, relative to the baseline", &plain, &baseline).await;
-    }
-}
-
-async fn compare_appends(what: &str, measured: &Server, reference: &Server) {
-    let [low, ratio, high] = paired::cost_ratio(ROUNDS, measured, reference, cpu_us_per_append).await;
-    report(
-        "subscribed-appends",
-        &format!("{what}: {ratio:.3} times the CPU per append (quartiles {low:.3} and {high:.3})"),
-        json!({ "comparison": what, "ratio": ratio, "quartiles": [low, high] }),
-    );
-}
-
-async fn cpu_us_per_append(server: &Server) -> f64 {
-    let load = Load {
-        span: Duration::from_secs(2),
-        ..Load::default()
-    };
-    let before = server.cpu_us();
-    let run = load.append(slice::from_ref(&server.authority)).await;
-    (server.cpu_us() - before) as f64 / run.acknowledged().max(1) as f64
-}
-
-/// The time to create a subscription to `**`, on nodes with `few` and with `many` streams.
-pub(crate) async fn creation(few: usize, many: usize) {
-    let folder = tempfile::tempdir().expect("a directory");
-    let client = connection();
-    let mut nodes = Vec::new();
-    for streams in [few, many] {
-        let server = processes::start(folder.path(), &format!("streams-{streams}"), 1, "").remove(0);
-        let load = Load {
-            body: 0,
-            ..Load::default()
-        };
-        load.create(&server.authority, streams).await;
-        create_stream(&client, &server.authority, WAKE_STREAM).await;
-        nodes.push((server, Vec::new()));
-    }
-    for round in 0..ROUNDS {
-        for (server, times_ms) in &mut nodes {
-            let began = Instant::now();
-            subscribe(&client, server, round, pull_wake("pattern", json!("**"))).await;
-            times_ms.push(began.elapsed().as_secs_f64() * 1e3);
-        }
-    }
-    let [few_ms, many_ms] = [0, 1].map(|node| quartiles(nodes[node].1.clone())[1]);
-    let ratio = many_ms / few_ms;
-    report(
-        "subscribe",
-        &format!("`**`: {few_ms:.1} ms with {few} streams, {many_ms:.1} ms with {many} · ratio {ratio:.2}"),
-        json!({ "streams": [few, many], "ms": [few_ms, many_ms], "ratio": ratio }),
-    );
-}
-
-/// The CPU time of an idle node with `count` subscriptions, and of one without, during the same interval.
-pub(crate) async fn idle(count: usize) {
-    const SPAN: Duration = Duration::from_secs(30);
-    let folder = tempfile::tempdir().expect("a directory");
-    let servers = ["plain", "subscribed"].map(|name| processes::start(folder.path(), name, 1, "").remove(0));
-    create_stream(&connection(), &servers[1].authority, WAKE_STREAM).await;
-    let explicit = |number| pull_wake("streams", json!([stream_name(number)]));
-    subscribe_all(&servers[1], count, explicit).await;
-    // Until the index is flushed.
-    rt::sleep(Duration::from_secs(15)).await;
-    let before = servers.each_ref().map(Server::cpu_us);
-    rt::sleep(SPAN).await;
-    let [without, with] = [0, 1].map(|node| (servers[node].cpu_us() - before[node]) as f64 / 1e3 / SPAN.as_secs_f64());
-    report(
-        "idle-subscriptions",
-        &format!("{with:.1} ms CPU per second with {count} subscriptions, {without:.1} ms without"),
-        json!({ "subscriptions": count, "cpu_ms_per_s": with, "cpu_ms_per_s_without": without }),
-    );
-}
+use crate::{null, quartiles, report, start_one};
 
 /// Webhooks of three nodes. Each of `count` subscriptions has one stream, and a writer that appends and waits for the webhook.
 pub(crate) async fn wakes(count: usize) {
@@ -223,10 +127,6 @@ async fn start_receiver(arrivals: Arc<[Notify]>) -> String {
 
 fn stream_name(number: usize) -> String {
     format!("subscribed/{number}")
-}
-
-fn pull_wake(key: &str, value: Value) -> Value {
-    json!({ "type": "pull-wake", "wake_stream": WAKE_STREAM, key: value })
 }
 
 async fn send_json(client: &Client, request: http::request::Builder, body: &Value) -> Result<u64, RequestError> {

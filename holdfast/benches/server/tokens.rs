@@ -1,7 +1,7 @@
 //! Token streaming: many JSON streams, each with one idempotent producer of short messages and one SSE reader, which is
 //! on another node of a cluster.
 //!
-//! The rate rises in steps until the latency is too high. A message's latency counts from the time at which it was due, so a writer
+//! A message's latency counts from the time at which it was due, so a writer
 //! that falls behind cannot hide a slow server.
 
 use std::convert::Infallible;
@@ -27,12 +27,6 @@ use crate::subscriber::{Subscriber, token};
 
 const P99_MAX: Duration = Duration::from_millis(50);
 
-/// The duration of one step.
-const STEP: Duration = Duration::from_secs(3);
-
-/// Messages of each writer in the first step. Each step has a quarter more.
-const MESSAGES_MIN: u64 = 6;
-
 /// The search ends after so many consecutive steps above [`P99_MAX`]: a single one may be a pause of the machine.
 const MISSES_MAX: usize = 2;
 
@@ -51,35 +45,6 @@ pub(crate) struct Step {
 impl Step {
     fn is_fast(&self) -> bool {
         Duration::from_micros(self.p99_us) < P99_MAX
-    }
-}
-
-/// Finds the highest rate of three nodes, of one, and of the other servers. They take each step in turns.
-pub(crate) async fn token_streaming(streams: usize) {
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path();
-    let clusters = [
-        ("3 nodes", Some(start(folder, "three", 3, ""))),
-        ("3 nodes of the baseline", start_baseline(folder, 3, "")),
-        ("1 node", Some(start(folder, "one", 1, ""))),
-        ("the other server", peer(folder).map(|server| vec![server])),
-    ];
-    let mut searches = Vec::new();
-    for (label, servers) in clusters {
-        if let Some(servers) = servers {
-            searches.push(Search::new(label, servers, streams).await);
-        }
-    }
-    let mut messages = MESSAGES_MIN;
-    while !searches.is_empty() {
-        for search in &mut searches {
-            let step = run(&search.servers, &search.writers, messages, STEP).await;
-            search.steps.push(step);
-        }
-        searches
-            .extract_if(.., |search| search.has_ended())
-            .for_each(Search::finish);
-        messages += messages.div_ceil(4);
     }
 }
 

@@ -6,7 +6,6 @@
 
 mod bench;
 mod determinism;
-mod explore;
 mod input;
 mod list;
 mod output;
@@ -53,7 +52,6 @@ const EXAMPLES: &str = "\
 Examples:
   cargo sim list                            list scenarios, rows, clients and faults
   cargo sim sweep --fresh 200               run 200 seeds that are derived from the current commit
-  cargo sim explore --minutes 30            run a coverage-guided search
   cargo sim run swarm --seed 9              run one seed
   cargo sim run swarm --seed 9 --without power-loss,clock-jump
                                             run it without some kinds of faults
@@ -80,8 +78,6 @@ enum Command {
     Sweep(sweep::Sweep),
     /// Measure single-core throughput and memory use
     Bench(bench::Bench),
-    /// Search for failures by mutating swarm runs that reached new coverage
-    Explore(explore::Explore),
     /// Run one seed and write an HTML timeline of its nodes, clients and faults
     #[command(alias = "show")]
     Report(Report),
@@ -208,8 +204,6 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
             run.passes()
         }
         Command::Sweep(sweep) => sweep::sweep(engine, &sweep)?,
-        Command::Explore(_) if engine != EngineKind::Default => bail!("`explore` requires the default engine"),
-        Command::Explore(explore) => explore::explore(&explore)?,
         Command::Bench(_) if engine != EngineKind::Default => bail!("`bench` requires the default engine"),
         Command::Bench(bench) => bench::bench(&bench)?,
         Command::Report(report) => {

@@ -6,7 +6,7 @@ use std::{env, io};
 use launcher::{command, exec, root};
 
 /// These commands run long enough to repay the optimised build, or measure it.
-const OPTIMISED: [&str; 3] = ["sweep", "explore", "bench"];
+const OPTIMISED: [&str; 2] = ["sweep", "bench"];
 
 /// The dependencies have the features of `cargo test --features sim` only if the packages are the same, and a test is
 /// among the targets. `cargo run` cannot select a test, and would compile everything again.
