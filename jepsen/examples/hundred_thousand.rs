@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         holds &= matches!(verdict, Verdict::Holds);
         let verdict = match verdict {
             Verdict::Holds => "holds".into(),
-            Verdict::Broken { because, .. } => format!("violated: {because}"),
+            Verdict::Violated { because, .. } => format!("violated: {because}"),
             Verdict::Unknown { because } => format!("inconclusive: {because}"),
         };
         println!("{:>8.3} s  {property:<40} {verdict}", spent.as_secs_f64());

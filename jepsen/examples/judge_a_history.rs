@@ -12,7 +12,6 @@ use std::process::ExitCode;
 
 use jepsen::checker::PROPERTIES;
 use jepsen::history::History;
-use jepsen::names::PROPERTY_NAMES;
 use jepsen::report::{RunInfo, to_text_with};
 use jepsen::timeline::Timeline;
 use jepsen::verdict::check;
@@ -33,10 +32,7 @@ fn main() -> ExitCode {
         };
         let results = check(&PROPERTIES, &history);
         println!("{path}");
-        print!(
-            "{}",
-            to_text_with(&history, &results, &RunInfo::default(), PROPERTY_NAMES)
-        );
+        print!("{}", to_text(&history, &results, &RunInfo::default()));
         if draws {
             let (page, command) = (format!("{path}.html"), format!("judge_a_history --draw {path}"));
             if let Err(error) = std::fs::write(&page, Timeline::new(&path, command).render(&history, &results)) {

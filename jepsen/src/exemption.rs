@@ -4,15 +4,12 @@
 
 /// Defines [`Exemption`] with the name, the maximum rate and the reason of each.
 /// The rate `20% above 5` lets it apply more than five times in a fifth of the runs of `swarm`.
-/// Retired variants remain for programs that name them.
 macro_rules! exemptions {
-    ($($variant:ident $name:literal $percent:literal % $(above $times:literal)? $reason:literal,)* ; retired: $($old:ident $old_name:literal,)*) => {
+    ($($variant:ident $name:literal $percent:literal % $(above $times:literal)? $reason:literal,)*) => {
         /// See the [module](self).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum Exemption {
             $(#[doc = $reason] $variant,)*
-            $(#[doc(hidden)] $old,)*
         }
 
         impl Exemption {
@@ -22,7 +19,7 @@ macro_rules! exemptions {
             /// The name in reports.
             #[must_use]
             pub fn name(self) -> &'static str {
-                match self { $(Self::$variant => $name,)* $(Self::$old => $old_name,)* }
+                match self { $(Self::$variant => $name,)* }
             }
 
             /// In how many runs of a hundred it may apply more often than the second number.
@@ -30,14 +27,13 @@ macro_rules! exemptions {
             pub fn max_rate(self) -> (u32, u64) {
                 match self {
                     $(Self::$variant => ($percent, 0 $(+ $times)?),)*
-                    $(Self::$old)|* => (0, 0),
                 }
             }
 
             /// Why it is not a violation.
             #[must_use]
             pub fn reason(self) -> &'static str {
-                match self { $(Self::$variant => $reason,)* $(Self::$old)|* => "It no longer applies." }
+                match self { $(Self::$variant => $reason,)* }
             }
         }
     };
@@ -60,7 +56,4 @@ exemptions! {
         "A server that retries a producer's append after a failover reports its own first attempt as a duplicate.",
     LateRenewal "late-renewal" 5%
         "A local read renews the TTL in the background, which is delayed while the group has no leader.",
-    ; retired:
-    AmbiguousDuplicate "ambiguous-duplicate", ForkSourceChanged "fork-source-changed", BucketBusy "bucket-busy",
-    UnknownEtag "unknown-etag", UnboundedClockError "unbounded-clock-error",
 }

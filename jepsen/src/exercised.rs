@@ -1,12 +1,11 @@
 //! Coverage of properties: a property that only some calls concern holds trivially if a history has none of them.
 
 use crate::history::{BucketOp, History, Op};
-use crate::names::PROPERTY_NAMES;
 
 /// Whether the history has a request that is relevant to the property, given by either of its names.
 #[must_use]
 pub fn is_exercised(property: &str, history: &History) -> bool {
-    let is_concerned: fn(&Op) -> bool = match PROPERTY_NAMES.current(property) {
+    let is_concerned: fn(&Op) -> bool = match property {
         "producer-idempotence" => |op| matches!(op, Op::Append(append) if append.producer.is_some()),
         "close-finality" => |op| match op {
             Op::Create(create) => create.closed,

@@ -19,7 +19,6 @@
 //!
 //! use futures_util::future::{join, join_all};
 //! use jepsen::{checker::PROPERTIES, client::Client, history::Recorder, report, transport::Transport, verdict};
-//! use jepsen::names::PROPERTY_NAMES;
 //! use jepsen::workload::{RunState, appenders, create_streams, final_reads, readers, tailers};
 //!
 //! async fn is_correct(nodes: usize, transport: Arc<dyn Transport>, rng: fn(u32) -> Box<dyn rand::Rng + Send>) -> bool {
@@ -45,7 +44,7 @@
 //!
 //!     let history = recorder.history();
 //!     let results = verdict::check(&PROPERTIES, &history);
-//!     print!("{}", report::to_text_with(&history, &results, &report::RunInfo::default(), PROPERTY_NAMES));
+//!     print!("{}", report::to_text(&history, &results, &report::RunInfo::default()));
 //!     results.iter().all(|result| result.verdict.passes())
 //! }
 //! ```
@@ -74,9 +73,6 @@
 //! [`linear`] is compared with two independent checkers that use another specification (`examples/second_opinion`). A history can be
 //! exported as JSON lines, or as [EDN](history::History::to_edn) for Jepsen's tools.
 
-#[macro_use]
-mod compat;
-
 pub mod checker;
 pub mod client;
 pub mod context;
@@ -85,7 +81,6 @@ mod exercised;
 pub mod history;
 pub mod linear;
 pub mod model;
-pub mod names;
 pub mod record;
 pub mod report;
 mod single_client;
@@ -97,5 +92,3 @@ pub mod verdict;
 pub mod workload;
 
 pub use record::format;
-
-deprecated_names!(modules);

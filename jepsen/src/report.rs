@@ -6,16 +6,13 @@ use serde::Serialize;
 
 pub use crate::exercised::is_exercised;
 use crate::history::{Answer, BucketAnswer, BucketOp, Ending, Event, History, Op, Stored, node_name};
-use crate::names::{Aliases, PROPERTY_NAMES};
-use crate::verdict::{CheckResult, NamedResult, Verdict};
-
-deprecated_names!(report);
+use crate::verdict::{CheckResult, Verdict};
 
 /// What the history doesn't say of a run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct RunInfo {
     /// The faults injected: seconds since the start of the run, and a description.
-    pub blows: Vec<(f64, String)>,
+    pub faults: Vec<(f64, String)>,
     /// The command that replays the run.
     pub again: String,
     /// The command that shrinks it to the least that still fails.
@@ -77,25 +74,16 @@ impl std::fmt::Display for Tally {
 /// Never: every part has a JSON form.
 #[must_use]
 pub fn to_json(history: &History, results: &[CheckResult], run: &RunInfo) -> String {
-    to_json_with(history, results, run, PROPERTY_NAMES)
-}
-
-/// [`to_json`] with the names of the caller's own properties.
-///
-/// # Panics
-/// Never: every part has a JSON form.
-#[must_use]
-pub fn to_json_with(history: &History, results: &[CheckResult], run: &RunInfo, names: Aliases) -> String {
     #[derive(Serialize)]
     struct Report<'a> {
-        judgements: Vec<NamedResult<'a>>,
+        results: &'a [CheckResult],
         tally: Tally,
         operations: Vec<&'a Event>,
         #[serde(flatten)]
         circumstances: &'a RunInfo,
     }
     let report = Report {
-        judgements: results.iter().map(|result| result.named(names)).collect(),
+        results,
         tally: Tally::of(history),
         operations: violating_calls(history, results),
         circumstances: run,
@@ -103,34 +91,28 @@ pub fn to_json_with(history: &History, results: &[CheckResult], run: &RunInfo, n
     serde_json::to_string(&report).expect("a report has a JSON form")
 }
 
-/// The report as text, with the property names in [`CheckResult::law`].
+/// The report as text.
 #[must_use]
 pub fn to_text(history: &History, results: &[CheckResult], run: &RunInfo) -> String {
-    to_text_with(history, results, run, Aliases::new(&[]))
-}
-
-/// [`to_text`] with the current names from a table, such as [`PROPERTY_NAMES`].
-#[must_use]
-pub fn to_text_with(history: &History, results: &[CheckResult], run: &RunInfo, names: Aliases) -> String {
     let mut lines = vec![format!("  {}", Tally::of(history))];
     let passing = results.iter().filter(|result| result.verdict.passes());
     let (holding, not_exercised): (Vec<&str>, Vec<&str>) = passing
-        .map(|result| names.current(&result.law))
+        .map(|result| result.property.as_str())
         .partition(|property| is_exercised(property, history));
     for (title, properties) in [("holds", &holding), ("not exercised", &not_exercised)] {
         if !properties.is_empty() {
             lines.push(format!("  {title:<13} {}", properties.join(" · ")));
         }
     }
-    for CheckResult { law, verdict } in results {
-        if let Verdict::Unknown { because } | Verdict::Broken { because, .. } = verdict {
-            lines.push(format!("  {} {}: {because}", verdict.word(), names.current(law)));
+    for CheckResult { property, verdict } in results {
+        if let Verdict::Unknown { because } | Verdict::Violated { because, .. } = verdict {
+            lines.push(format!("  {} {property}: {because}", verdict.word()));
         }
     }
     let calls = violating_calls(history, results).into_iter();
     lines.extend(calls.map(|event| format!("    {}", describe(event))));
     if holding.len() + not_exercised.len() < results.len() {
-        let last = &run.blows[run.blows.len().saturating_sub(FAULTS_SHOWN_MAX)..];
+        let last = &run.faults[run.faults.len().saturating_sub(FAULTS_SHOWN_MAX)..];
         let faults: Vec<String> = last.iter().map(|(at, fault)| format!("{at:.3} {fault}")).collect();
         for (title, text) in [
             ("faults", &faults.join(" · ")),
@@ -155,7 +137,7 @@ const CALLS_SHOWN_MAX: usize = 24;
 fn violating_calls<'a>(history: &'a History, results: &[CheckResult]) -> Vec<&'a Event> {
     let mut ids: BTreeSet<u32> = BTreeSet::new();
     for result in results {
-        if let Verdict::Broken { operations, .. } = &result.verdict {
+        if let Verdict::Violated { operations, .. } = &result.verdict {
             ids.extend(operations);
         }
     }
@@ -270,12 +252,7 @@ mod tests {
         let history = run.history();
         let properties =
             ["offset-monotonicity", "fork-isolation", "delete-finality"].map(|name| property(name).unwrap());
-        let text = to_text_with(
-            &history,
-            &check(&properties, &history),
-            &RunInfo::default(),
-            PROPERTY_NAMES,
-        );
+        let text = to_text(&history, &check(&properties, &history), &RunInfo::default());
         assert!(text.contains("holds         offset-monotonicity\n"), "{text}");
         let not_exercised = "not exercised fork-isolation · delete-finality\n";
         assert!(text.contains(not_exercised), "{text}");
@@ -288,12 +265,12 @@ mod tests {
         let history = run.history();
         let results = check(&[property("append-durability").unwrap()], &history);
         let run_info = RunInfo {
-            blows: vec![(40.811, "isolate n2".into())],
+            faults: vec![(40.811, "isolate n2".into())],
             again: "cargo sim run leader-churn --seed 8114".into(),
             least: "cargo sim shrink leader-churn --seed 8114".into(),
             keep: "cargo sim keep leader-churn --seed 8114".into(),
         };
-        let text = to_text_with(&history, &results, &run_info, PROPERTY_NAMES);
+        let text = to_text(&history, &results, &run_info);
         for part in [
             "violated append-durability",
             "append c1.2",
@@ -305,9 +282,8 @@ mod tests {
             assert!(text.contains(part), "{part} in\n{text}");
         }
         let json: serde_json::Value = serde_json::from_str(&to_json(&history, &results, &run_info)).unwrap();
-        assert_eq!(json["judgements"][0]["verdict"], "broken");
-        assert_eq!(json["judgements"][0]["law"], "acknowledged-appends-stay");
-        assert_eq!(json["judgements"][0]["property"], "append-durability");
+        assert_eq!(json["results"][0]["verdict"], "violated");
+        assert_eq!(json["results"][0]["property"], "append-durability");
         assert_eq!(json["operations"][0]["id"], 2);
     }
 }

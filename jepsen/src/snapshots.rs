@@ -14,8 +14,6 @@ use crate::client::{Client, Cursor, error_code, is_true, not_done, offset, reque
 use crate::history::{Answer, Ending, Op, Read, Refusal, Seen, Snapshot};
 use crate::record::{self, Content, Format, LEN_MIN, Parser, Tag};
 
-deprecated_names!(snapshots);
-
 /// The content of a stream up to some offset, as one client read it.
 #[derive(Clone, Debug, Default)]
 pub struct KnownPrefix {

@@ -3,9 +3,6 @@
 use serde::Serialize;
 
 use crate::history::History;
-use crate::names::{Aliases, PROPERTY_NAMES};
-
-deprecated_names!(verdict);
 
 /// The result of checking one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -14,9 +11,10 @@ pub enum Verdict {
     /// No violation was found.
     Holds,
     /// A violation was found.
-    Broken {
-        /// The property's [original name](crate::names).
-        law: String,
+    Violated {
+        /// The name of the property.
+        #[serde(skip)]
+        property: String,
         /// A description of the violation.
         because: String,
         /// The events concerned, by id.
@@ -32,9 +30,9 @@ pub enum Verdict {
 impl Verdict {
     /// A violation of the property with this name.
     #[must_use]
-    pub fn broken(property: &str, because: impl Into<String>, operations: impl Into<Vec<u32>>) -> Self {
-        Self::Broken {
-            law: property.into(),
+    pub fn violated(property: &str, because: impl Into<String>, operations: impl Into<Vec<u32>>) -> Self {
+        Self::Violated {
+            property: property.into(),
             because: because.into(),
             operations: operations.into(),
         }
@@ -58,7 +56,7 @@ impl Verdict {
     pub fn word(&self) -> &'static str {
         match self {
             Self::Holds => "holds",
-            Self::Broken { .. } => "violated",
+            Self::Violated { .. } => "violated",
             Self::Unknown { .. } => "inconclusive",
         }
     }
@@ -73,9 +71,9 @@ impl Verdict {
 }
 
 /// A property of histories.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub struct Property {
-    /// The [original name](crate::names), which never changes. `Display` writes the current one.
+    /// Its name.
     pub name: &'static str,
     /// The checker.
     pub judge: fn(&History) -> Verdict,
@@ -83,67 +81,36 @@ pub struct Property {
 
 impl Property {
     pub(crate) const fn new(name: &'static str, checker: fn(&History) -> Verdict) -> Self {
-        Self {
-            name: PROPERTY_NAMES.original(name),
-            judge: checker,
-        }
+        Self { name, judge: checker }
     }
 
     /// A violation of this property.
-    pub(crate) fn broken(&self, because: impl Into<String>, operations: impl Into<Vec<u32>>) -> Verdict {
-        Verdict::broken(self.name, because, operations)
-    }
-}
-
-impl std::fmt::Debug for Property {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(self.name)
+    pub(crate) fn violated(&self, because: impl Into<String>, operations: impl Into<Vec<u32>>) -> Verdict {
+        Verdict::violated(self.name, because, operations)
     }
 }
 
 impl std::fmt::Display for Property {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.pad(PROPERTY_NAMES.current(self.name))
+        f.pad(self.name)
     }
 }
 
 /// The verdict on one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CheckResult {
-    /// The property's [original name](crate::names).
-    pub law: String,
+    /// The name of the property.
+    pub property: String,
     /// What the checker found.
     #[serde(flatten)]
     pub verdict: Verdict,
-}
-
-/// A result in JSON: `law` is the original name of its property, and `property` the current one.
-#[derive(Serialize)]
-pub(crate) struct NamedResult<'a> {
-    property: &'a str,
-    #[serde(flatten)]
-    result: CheckResult,
-}
-
-impl CheckResult {
-    pub(crate) fn named(&self, names: Aliases) -> NamedResult<'_> {
-        let law = names.original(&self.law).to_owned();
-        let mut verdict = self.verdict.clone();
-        if let Verdict::Broken { law, .. } = &mut verdict {
-            *law = names.original(law).to_owned();
-        }
-        NamedResult {
-            property: names.current(&self.law),
-            result: Self { law, verdict },
-        }
-    }
 }
 
 /// Checks each property of the history, in the order given.
 #[must_use]
 pub fn check(properties: &[Property], history: &History) -> Vec<CheckResult> {
     let result = |property: &Property| CheckResult {
-        law: property.name.into(),
+        property: property.name.into(),
         verdict: (property.judge)(history),
     };
     properties.iter().map(result).collect()

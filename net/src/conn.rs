@@ -17,8 +17,6 @@ use crate::rt;
 pub use replayed::Replayed;
 pub use timeout_io::TimeoutIo;
 
-former_names!(conn);
-
 /// The most bytes of one read. The buffer lies on the stack and isn't initialised.
 const READ_MAX: usize = 32 * 1024;
 

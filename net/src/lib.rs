@@ -8,9 +8,6 @@
     reason = "the engine that a thread has entered is the one per-thread state"
 )]
 
-#[macro_use]
-mod compat;
-
 pub mod clock;
 pub mod conn;
 pub mod encryption;
@@ -18,5 +15,3 @@ pub mod entropy;
 pub mod rng;
 pub mod rt;
 pub mod serve;
-
-former_names!(crate);

@@ -28,5 +28,3 @@ pub use request_body::RequestBody;
 pub use shutdown::Shutdown;
 pub use sniff::{PEER_MAGIC, Sniffed, sniff};
 pub use unread::{BudgetedBody, UnreadBudget};
-
-former_names!(serve);

@@ -24,7 +24,6 @@ pub enum ParseClientsError {
     UnknownKind(String),
 }
 
-/// The alternate form, `{:#}`, has the original name of the kind.
 impl fmt::Display for ClientGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Workload {
@@ -34,10 +33,7 @@ impl fmt::Display for ClientGroup {
             len,
             long_one_in,
         } = &self.0;
-        match f.alternate() {
-            true => write!(f, "{clients} {}", kind.name())?,
-            false => write!(f, "{clients} {kind}")?,
-        }
+        write!(f, "{clients} {kind}")?;
         let (start, end) = (think.start.as_micros(), think.end.as_micros());
         if start.is_multiple_of(1000) && end.is_multiple_of(1000) {
             write!(f, " every {}..{}ms", start / 1000, end / 1000)?;
@@ -125,22 +121,13 @@ mod tests {
     }
 
     #[test]
-    fn either_name_of_a_kind_is_accepted() {
-        for text in ["2 zombies every 1..2ms", "2 fenced-producers every 1..2ms"] {
-            let group: ClientGroup = text.parse().expect("it is well-formed");
-            assert_eq!(format!("{group}"), "2 fenced-producers every 1..2ms");
-            assert_eq!(format!("{group:#}"), "2 zombies every 1..2ms");
-        }
-    }
-
-    #[test]
     fn malformed_text_is_refused() {
         for text in [
             "",
             "2 appenders",
             "two appenders every 1..2ms",
             "2 bakers every 1..2ms",
-            "2 heads every 1..2ms, loud",
+            "2 head-readers every 1..2ms, loud",
         ] {
             assert!(text.parse::<ClientGroup>().is_err(), "{text}");
         }

@@ -16,13 +16,12 @@ use serde::{Deserialize, Serialize};
 use sim::fault::Fault;
 
 use crate::exploratory;
-use crate::names::PROPERTY_NAMES;
 use crate::nemesis::{Nemesis, Schedule};
 use crate::parameters::Parameters;
 use crate::run::Run;
 use crate::scenario::Scenario;
 
-/// A recorded failure. The aliases are the keys of older files.
+/// A recorded failure.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Failure {
@@ -36,19 +35,18 @@ pub struct Failure {
     /// The commit it was found with, which the seed belongs to.
     pub commit: String,
     /// The violated property.
-    #[serde(alias = "broke")]
     pub violated: String,
     /// The cause in one sentence, once it is known.
     #[serde(default)]
     pub cause: String,
     /// The directed test for it, once there is one.
-    #[serde(default, skip_serializing_if = "String::is_empty", alias = "story")]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub test: String,
     /// The rest of the scenario, so that the faults meet the same clients and nodes whatever the seed will mean.
-    #[serde(default, skip_serializing_if = "Option::is_none", alias = "plot")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parameters: Option<Parameters>,
     /// The faults as injected.
-    #[serde(default, alias = "blow")]
+    #[serde(default)]
     pub faults: Vec<TimedFault>,
 }
 
@@ -73,7 +71,7 @@ impl Failure {
     /// What to record of a run. `None` if it passed.
     #[must_use]
     pub fn of(run: &Run, commit: String) -> Option<Self> {
-        let violated = PROPERTY_NAMES.current(&run.first_failure()?.law).to_owned();
+        let violated = run.first_failure()?.property.clone();
         Some(Self {
             scenario: run.name.into(),
             seed: run.seed,

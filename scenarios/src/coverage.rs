@@ -130,7 +130,7 @@ mod tests {
     fn a_run_in_which_no_journal_is_cut_is_inconclusive() {
         let scenario = by_name("truncated-journal", 0).expect("it is in the list");
         let run = run(scenario.without(&["truncate-journal".into()]), 0, None);
-        let result = run.results.iter().find(|result| result.law == PROPERTY);
+        let result = run.results.iter().find(|result| result.property == PROPERTY);
         let expected = Verdict::unknown("the run lacks rare:journal truncated behind its index");
         assert_eq!(result.map(|result| &result.verdict), Some(&expected));
     }

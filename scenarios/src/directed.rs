@@ -84,7 +84,7 @@ impl DirectedTest {
             done.expect("a test is not aborted")
         });
         let result = ended.unwrap_or_else(|halt| panic!("{halt}; node exits: {:?}", cluster.exit_reasons()));
-        assert_eq!(cluster.broken(), None, "an invariant is violated");
+        assert_eq!(cluster.violated(), None, "an invariant is violated");
         result
     }
 

@@ -2,9 +2,11 @@
 
 use net::rng::RngSource;
 
-pub use crate::names::BESIDE_ROCKS;
 use crate::scenario::Scenario;
 use crate::table;
+
+/// The end of the name of any scenario in which RocksDB runs beside the index of each node. It needs the feature `rocks`.
+pub const BESIDE_ROCKS: &str = "-rocks";
 
 /// The end of the names of scenarios in which nodes use the AWS SDK. They need the feature `sdk`.
 pub const OVER_SDK: &str = "-sdk";
@@ -15,7 +17,7 @@ pub const LONG: &str = "one-to-thirty";
 /// A scenario in the list.
 #[derive(Clone, Copy)]
 pub struct Entry {
-    /// Its name. Corpus files refer to it, so a renamed scenario needs a row in [`SCENARIO_NAMES`](crate::names::SCENARIO_NAMES).
+    /// Its name. Corpus files refer to it.
     pub name: &'static str,
     /// What it tests, in one sentence.
     pub about: &'static str,
@@ -162,10 +164,9 @@ pub fn command(name: &str) -> &'static str {
     }
 }
 
-/// A scenario by its current or original name, with the random numbers of this seed.
+/// A scenario by its name, with the random numbers of this seed.
 #[must_use]
 pub fn by_name(name: &str, seed: u64) -> Option<Scenario> {
-    let name = crate::names::current_scenario(name);
     let rng = RngSource::from_seed(seed).fork("scenario");
     #[cfg(feature = "rocks")]
     if let Some(entry) = ALL.iter().find(|entry| entry.beside_rocks == name) {

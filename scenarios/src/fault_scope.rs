@@ -76,36 +76,38 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::DieInOperation { .. }
         | Fault::ChangeAddress(_)
         | Fault::LoseDisk(_) => Scope::Downtime,
-        Fault::Freeze(whom) | Fault::CutOff(whom) => Scope::Nodes(whom, Kind::Unreachable),
-        Fault::StaleRoster(whom) => Scope::Nodes(whom, Kind::PeerLinks),
-        Fault::Isolate(whom) | Fault::Split(whom) => Scope::Nodes(whom, Kind::Partitioned),
+        Fault::Freeze(target) | Fault::CutOff(target) => Scope::Nodes(target, Kind::Unreachable),
+        Fault::StaleRoster(target) => Scope::Nodes(target, Kind::PeerLinks),
+        Fault::Isolate(target) | Fault::Split(target) => Scope::Nodes(target, Kind::Partitioned),
         Fault::OneWay { from, to } | Fault::Clog { from, to } => Scope::Nodes(fewer(from, to), Kind::PeerLinks),
-        Fault::SlowLink { whom, to: Some(to), .. } => Scope::Nodes(fewer(whom, to), Kind::Links),
-        Fault::ResetConnections(whom) => Scope::Nodes(whom, Kind::Slow),
-        Fault::SlowDisk { whom, by } if *by <= SLOWDOWN_MAX => Scope::Nodes(whom, Kind::Slow),
-        Fault::SlowLink { whom, .. }
-        | Fault::LossyLink { whom, .. }
-        | Fault::NarrowLink { whom, .. }
-        | Fault::Bottleneck { whom, .. }
-        | Fault::SlowAccept { whom, .. }
-        | Fault::SlowDns { whom, .. }
-        | Fault::GreedyTenant(whom)
-        | Fault::Overload(whom) => Scope::Nodes(whom, Kind::Links),
-        Fault::Mute(whom) => Scope::Clients(whom),
-        Fault::SlowDisk { whom, .. }
-        | Fault::StallDisk { whom, .. }
-        | Fault::LimitDisk { whom, .. }
-        | Fault::FillDisk { whom, .. }
-        | Fault::FailRead { whom, .. }
-        | Fault::FailWrite { whom, .. }
-        | Fault::FailSync { whom, .. }
-        | Fault::FullDisk(whom)
-        | Fault::FlipBitOnRead(whom) => Scope::Nodes(whom, Kind::Degraded),
+        Fault::SlowLink {
+            target, to: Some(to), ..
+        } => Scope::Nodes(fewer(target, to), Kind::Links),
+        Fault::ResetConnections(target) => Scope::Nodes(target, Kind::Slow),
+        Fault::SlowDisk { target, by } if *by <= SLOWDOWN_MAX => Scope::Nodes(target, Kind::Slow),
+        Fault::SlowLink { target, .. }
+        | Fault::LossyLink { target, .. }
+        | Fault::NarrowLink { target, .. }
+        | Fault::Bottleneck { target, .. }
+        | Fault::SlowAccept { target, .. }
+        | Fault::SlowDns { target, .. }
+        | Fault::GreedyTenant(target)
+        | Fault::Overload(target) => Scope::Nodes(target, Kind::Links),
+        Fault::Mute(target) => Scope::Clients(target),
+        Fault::SlowDisk { target, .. }
+        | Fault::StallDisk { target, .. }
+        | Fault::LimitDisk { target, .. }
+        | Fault::FillDisk { target, .. }
+        | Fault::FailRead { target, .. }
+        | Fault::FailWrite { target, .. }
+        | Fault::FailSync { target, .. }
+        | Fault::FullDisk(target)
+        | Fault::FlipBitOnRead(target) => Scope::Nodes(target, Kind::Degraded),
         Fault::SlowIndexFlush { .. } => Scope::Background,
-        Fault::AstrayWrite { whom, .. }
-        | Fault::RotBit(whom)
-        | Fault::CorruptRecord(whom)
-        | Fault::DamageJournal(whom) => Scope::Records(whom),
+        Fault::AstrayWrite { target, .. }
+        | Fault::RotBit(target)
+        | Fault::CorruptRecord(target)
+        | Fault::DamageJournal(target) => Scope::Records(target),
         Fault::ClockSkew { .. } | Fault::ClockDrift { .. } | Fault::ClockJump { .. } => Scope::Clocks,
         Fault::ColdOut
         | Fault::RevokeStore { .. }
@@ -114,10 +116,10 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::ColdFails { .. }
         | Fault::ColdLies { .. } => Scope::ObjectStore,
         Fault::LyingSync(_) | Fault::OlderDisk(_) => Scope::RestOfRun,
-        Fault::RebuildNode(whom)
-        | Fault::CorruptIndex(whom)
-        | Fault::UnreadableIndex(whom)
-        | Fault::UnreadableJournal(whom) => Scope::Records(whom),
+        Fault::RebuildNode(target)
+        | Fault::CorruptIndex(target)
+        | Fault::UnreadableIndex(target)
+        | Fault::UnreadableJournal(target) => Scope::Records(target),
         Fault::CorruptTwoIndexes | Fault::LoseAllIndexes => Scope::Records(&Target::Everyone),
         Fault::ReplaceDisk(_)
         | Fault::TruncateJournal(_)
@@ -201,12 +203,13 @@ pub(crate) fn healed_ns(fault: &Fault, at_ns: u64, node: Option<u32>, later: &[(
     let heals = |other: &Fault| match other {
         Fault::Mend => true,
         _ if std::mem::discriminant(other) != std::mem::discriminant(repair) => false,
-        Fault::Restart(whom) | Fault::Thaw(whom) | Fault::MendDisk(whom) | Fault::MendClock(whom) => match node {
-            Some(node) => covers(whom, node),
+        Fault::Restart(target) | Fault::Thaw(target) | Fault::MendDisk(target) | Fault::MendClock(target) => match node
+        {
+            Some(node) => covers(target, node),
             None => {
                 let mut fault = fault.clone();
                 let targets = fault.targets_mut();
-                targets.iter().flat_map(|it| it.ids()).all(|id| covers(whom, *id))
+                targets.iter().flat_map(|it| it.ids()).all(|id| covers(target, *id))
             }
         },
         _ => true,

@@ -27,8 +27,8 @@ pub(crate) enum Excuse {
 
 /// The result of a property.
 pub(crate) fn result(property: &str, verdict: Verdict) -> CheckResult {
-    let law = property.into();
-    CheckResult { law, verdict }
+    let property = property.into();
+    CheckResult { property, verdict }
 }
 
 /// The result of a property that is violated for this reason, and holds without one.
@@ -37,7 +37,7 @@ pub(crate) fn holds_unless(property: &str, because: Option<String>) -> CheckResu
 }
 
 pub(crate) fn violated(property: &str, because: impl Into<String>) -> CheckResult {
-    result(property, Verdict::broken(property, because, []))
+    result(property, Verdict::violated(property, because, []))
 }
 
 /// A duration in the unit of periods.

@@ -42,7 +42,6 @@ mod finding;
 mod inspector;
 mod ledger;
 mod liveness;
-pub mod names;
 mod needs;
 pub mod nemesis;
 mod one_history;

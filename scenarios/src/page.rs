@@ -14,7 +14,6 @@ use sim::cluster::{Level, Span, SpanKind};
 use sim::fault::Fault;
 
 use crate::finding::nanos;
-use crate::names::PROPERTY_NAMES;
 use crate::parameters::Parameters;
 use crate::run::Run;
 
@@ -43,7 +42,7 @@ pub fn render(run: &Run) -> String {
     timeline.lines = lines(&run.levels);
     timeline.clients = clients(&run.parameters);
     timeline.notes = run.describe_scenario();
-    timeline.render_with(&run.history, &run.results, PROPERTY_NAMES)
+    timeline.render(&run.history, &run.results)
 }
 
 /// The kind of each client. They are numbered in the order of their groups.

@@ -19,7 +19,7 @@ use crate::client_group::ClientGroup;
 use crate::count_of;
 use crate::scenario::{Loss, Scenario};
 
-/// The parts of a scenario that can be written down. The aliases are the keys of older corpus files.
+/// The parts of a scenario that can be written down.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Parameters {
     /// How many nodes.
@@ -29,10 +29,10 @@ pub struct Parameters {
     /// How many streams the clients share.
     pub streams: u32,
     /// Whether old data moves to the object store, see [`Shape::with_cold`].
-    #[serde(default, skip_serializing_if = "is_default", alias = "cold")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub tiering: bool,
     /// Whether all nodes begin as an earlier version, see [`Shape::begins_old`].
-    #[serde(default, skip_serializing_if = "is_default", alias = "old")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub earlier_version: bool,
     /// Whether the cluster begins as a single node, see [`Shape::begins_alone`].
     #[serde(default, skip_serializing_if = "is_default")]
@@ -41,10 +41,8 @@ pub struct Parameters {
     #[serde(default, skip_serializing_if = "is_default")]
     pub mixes_settings: bool,
     /// How long faults are injected, in milliseconds.
-    #[serde(alias = "storm_ms")]
     pub fault_phase_ms: u64,
     /// How long clients go on after the cluster has converged, in milliseconds.
-    #[serde(alias = "calm_ms")]
     pub recovery_phase_ms: u64,
     /// After how many calls a client stops; 0: at the end of the run.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -64,10 +62,10 @@ pub struct Parameters {
     #[serde(default, skip_serializing_if = "is_default")]
     pub placement: Placement,
     /// Settings of the network and the executor, where they are not the defaults.
-    #[serde(default, skip_serializing_if = "is_default", alias = "habits")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub simulation: Option<SimulationSettings>,
     /// Settings of the nodes that are not the defaults of such a cluster: `section.name`, and the value in a configuration file.
-    #[serde(default, skip_serializing_if = "is_default", alias = "set")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub settings: BTreeMap<String, Value>,
 }
 

@@ -34,22 +34,22 @@ pub(crate) const REPLICA_RELEASED: &str = "replica released";
 type RareEvent = (&'static str, fn(&Evidence<'_>) -> u64);
 
 const ALL: &[RareEvent] = &[
-    ("torn tail cut off a journal", |e| e.logged("journal_tail_cut")),
+    ("torn journal tail truncated", |e| e.logged("journal_tail_cut")),
     ("log entries replaced after a conflict", |e| e.rare.replaced),
     ("journal truncated behind its index", |e| e.rare.truncated),
     ("journal segment freed", |e| e.rare.freed),
     ("journal segments skipped at startup", |e| e.logged("segments_skipped")),
     ("journal compacted", |e| e.logged("journal_compacted")),
-    ("snapshot installed", |e| e.logged(SNAPSHOT)),
-    ("snapshot installed during an append", |e| {
+    ("Raft snapshot installed", |e| e.logged(SNAPSHOT)),
+    ("Raft snapshot installed during an append", |e| {
         let during = e.times(SNAPSHOT).filter(|at| e.in_flight(*at, is_append));
         during.count() as u64
     }),
     ("Raft snapshot transfer interrupted", |e| {
         e.logged("snapshot_started").saturating_sub(e.logged(SNAPSHOT))
     }),
-    ("snapshot restarted", |e| e.logged("snapshot_restarted")),
-    ("incomplete snapshot discarded", |e| e.logged("snapshot_discarded")),
+    ("Raft snapshot transfer restarted", |e| e.logged("snapshot_restarted")),
+    ("incomplete Raft snapshot discarded", |e| e.logged("snapshot_discarded")),
     ("leader changed during an append", |e| {
         e.leader_changed_during(is_append)
     }),
@@ -57,7 +57,7 @@ const ALL: &[RareEvent] = &[
     ("leader changed during a fork", |e| {
         e.leader_changed_during(|event| matches!(event.op, Op::Fork(_)))
     }),
-    ("leader changed during the delete of a fork", |e| {
+    ("leader changed during the deletion of a fork", |e| {
         e.leader_changed_during(|event| is_delete(event) && e.is_fork(&event.stream))
     }),
     ("failed fork released its source", |e| {
@@ -66,7 +66,7 @@ const ALL: &[RareEvent] = &[
     ("bucket deletion finished by another node", |e| {
         e.logged("bucket_deletion_finished")
     }),
-    ("duplicate append of a producer", |e| {
+    ("duplicate producer append", |e| {
         e.count(|event| {
             let Ending::Done(Answer::Appended { stored, .. }) = &event.ending else {
                 return false;
@@ -82,8 +82,8 @@ const ALL: &[RareEvent] = &[
     (REPLICA_RELEASED, |e| e.logged("replica_released")),
     ("object store read", |e| e.object_reads),
     ("compressed file uploaded", |e| e.compressed_puts),
-    ("disk damage found", |e| e.logged("disk_damage_found")),
-    ("node ended after a failed write or sync", |e| {
+    ("disk corruption detected", |e| e.logged("disk_damage_found")),
+    ("node exited after a failed write or sync", |e| {
         e.logged("journal_failed")
     }),
     ("upload of a stream snapshot abandoned", |e| {

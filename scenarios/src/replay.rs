@@ -266,7 +266,7 @@ impl Replay {
         let mut run = run(scenario, failure.rng(), None);
         run.replay = Some("this test".into());
         let mut verdicts = run.results.iter().map(|result| &result.verdict);
-        let violated = verdicts.any(|verdict| matches!(verdict, Verdict::Broken { .. }));
+        let violated = verdicts.any(|verdict| matches!(verdict, Verdict::Violated { .. }));
         assert!(!violated, "{}", page::report(&run));
     }
 }

@@ -13,7 +13,6 @@ use sim::log_capture::LogEvent;
 
 pub use crate::counts::Coverage;
 use crate::engine::{EngineKind, ONLY_AS_A_TEST};
-use crate::names::PROPERTY_NAMES;
 use crate::parameters::{Parameters, titled};
 use crate::scenario::Scenario;
 
@@ -93,15 +92,13 @@ impl Run {
     #[must_use]
     pub fn violates(&self, property: &str) -> bool {
         let mut results = self.results.iter();
-        results.any(|result| {
-            PROPERTY_NAMES.same(&result.law, property) && matches!(result.verdict, Verdict::Broken { .. })
-        })
+        results.any(|result| result.property == property && matches!(result.verdict, Verdict::Violated { .. }))
     }
 
     /// The calls by outcome and the result of each property, as text.
     #[must_use]
     pub fn report(&self) -> String {
-        to_text_with(&self.history, &self.results, &self.circumstances(), PROPERTY_NAMES)
+        to_text(&self.history, &self.results, &self.circumstances())
     }
 
     /// Everything that the seed decided.
@@ -139,7 +136,7 @@ impl Run {
         }
         let faults = self.faults.iter();
         RunInfo {
-            blows: faults
+            faults: faults
                 .map(|(at, fault)| (at.as_secs_f64(), fault.to_string()))
                 .collect(),
             again: replay,

@@ -81,7 +81,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
     let faults = injected_faults(&cluster, &faults_ns);
     parameters.fault_phase_ms += record.extension.as_millis() as u64;
     let (mut history, after_loss) = histories(&cluster, &record);
-    history.blows = has_nemeses.then_some(faults.len() as u64);
+    history.faults = has_nemeses.then_some(faults.len() as u64);
     let loss_ns = record.before_loss.as_ref().map(|(at_ns, _)| *at_ns);
     // The guarantees end where observation ends, and before a scenario loses more than a majority can repair.
     let ends_ns = [cluster.broken_at_ns(), loss_ns].into_iter().flatten();
@@ -312,7 +312,7 @@ fn check(
     results.extend(check_findings(cluster, record, liveness));
     let at = match ended {
         Ok(()) => results.len(),
-        Err(_) => usize::from(cluster.broken().is_some()),
+        Err(_) => usize::from(cluster.violated().is_some()),
     };
     results.insert(at, check_cluster(cluster, record, ended));
     results
@@ -361,13 +361,13 @@ fn check_after_loss(cluster: &Cluster, loss: Loss, history: &History, context: &
 
 /// Whether this is the result of a check that found no linearizable read after the last append.
 fn has_unread_appends(result: &mut CheckResult) -> bool {
-    [append_durability::PROPERTY.name, consistent_prefix_reads::PROPERTY.name].contains(&result.law.as_str())
+    [append_durability::PROPERTY.name, consistent_prefix_reads::PROPERTY.name].contains(&result.property.as_str())
         && matches!(result.verdict, Verdict::Unknown { .. })
 }
 
 /// All invariants under one name as long as they hold; a violated one under its own.
 fn check_invariants(cluster: &Cluster) -> CheckResult {
-    if let Some(broken) = cluster.broken() {
+    if let Some(broken) = cluster.violated() {
         return violated(broken.name(), broken.because);
     }
     let verdict = match cluster.observations() {

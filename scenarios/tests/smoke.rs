@@ -10,7 +10,6 @@ use std::sync::Arc;
 use libtest_mimic::{Arguments, Failed, Trial};
 use scenarios::coverage;
 use scenarios::exploratory::{ALL, LONG, by_name};
-use scenarios::names::current_scenario;
 use scenarios::page;
 use scenarios::run::Run;
 use scenarios::runner::run;
@@ -31,10 +30,10 @@ const SEEN: [(&str, &str, u64); 8] = [
     ("bucket deletion finished by another node", "bucket-deletion-race", 149),
     ("failed fork released its source", "forks-under-partitions", 138),
     ("drain timed out", "tiering", 104),
-    ("incomplete snapshot discarded", "snapshot-catch-up", 203),
-    ("snapshot restarted", "snapshot-receiver-restarts", 102),
+    ("incomplete Raft snapshot discarded", "snapshot-catch-up", 203),
+    ("Raft snapshot transfer restarted", "snapshot-receiver-restarts", 102),
     ("upload of a stream snapshot abandoned", "snapshot-trim-race", 105),
-    ("disk damage found", "disk-corruption", 117),
+    ("disk corruption detected", "disk-corruption", 117),
     ("index of an earlier version migrated", "rolling-upgrade", 102),
 ];
 
@@ -162,9 +161,5 @@ fn main() -> ExitCode {
         let test = move || the_second_seed_holds_in_two_processes(name);
         trials.push(Trial::test(format!("{name}::second_seed"), test).with_ignored_flag(true));
     }
-    let mut arguments = Arguments::from_args();
-    for filter in arguments.filter.iter_mut().chain(&mut arguments.skip) {
-        *filter = current_scenario(filter);
-    }
-    libtest_mimic::run(&arguments, trials).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
 }

@@ -8,7 +8,6 @@ use std::{
 
 use net::clock::Clock;
 
-pub use crate::compat::clock::*;
 use crate::events::EventSink;
 
 /// The true time at the start of every simulation: milliseconds since 1970 (2026-01-01T00:00:00Z).

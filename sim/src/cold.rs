@@ -22,7 +22,6 @@ use storage::{
     memory::MemoryColdStore,
 };
 
-pub use crate::compat::cold::*;
 use crate::events::{EventSink, word_of};
 use crate::invariant::compression_deferral::{HEAD_BYTES, is_compressed};
 

@@ -28,7 +28,6 @@ use self::{
     image::PAGE,
     store::{Store, folder_of},
 };
-pub use crate::compat::disk::*;
 use crate::{events::EventSink, thread_bound::ThreadBound};
 
 /// No fault damages this many bytes at the end of the newest data: that looks like a torn write, which was never

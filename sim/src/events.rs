@@ -2,7 +2,6 @@
 
 use std::{fmt, sync::Arc};
 
-pub use crate::compat::tell::*;
 use crate::engine::HostId;
 pub use crate::engine::word::word_of;
 use crate::environment::EngineHandle;

@@ -21,7 +21,6 @@ use storage::{
     memory,
 };
 
-pub use crate::compat::index::*;
 use crate::events::{EventSink, word_of};
 
 #[cfg(feature = "rocks")]

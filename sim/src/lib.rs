@@ -93,7 +93,6 @@ mod adapter;
 pub mod clock;
 pub mod cluster;
 pub mod cold;
-mod compat;
 pub mod disk;
 pub mod engine;
 pub mod environment;
@@ -111,4 +110,3 @@ pub mod trace;
 pub mod turmoil;
 #[doc(hidden)]
 pub use cluster::fault;
-pub use compat::{tell, world};

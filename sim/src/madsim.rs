@@ -176,8 +176,8 @@ impl ExternalEngine for Sockets {
 
     fn lacks(&self, fault: &Fault) -> Option<&'static str> {
         match fault {
-            Fault::SlowLink { .. } => Some("slow-link: madsim's links are all as quick as each other"),
-            Fault::LossyLink { .. } => Some("lossy-link: madsim's links all lose as much as each other"),
+            Fault::SlowLink { .. } => Some("slow-link: madsim has one latency for all links"),
+            Fault::LossyLink { .. } => Some("lossy-link: madsim has one loss rate for all links"),
             _ => unsupported_by_adapters(fault),
         }
     }

@@ -6,7 +6,6 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-pub use crate::compat::trace::*;
 use crate::engine::Trace;
 
 /// Writes each line to a writer.

@@ -192,7 +192,7 @@ impl ExternalEngine for Sockets {
     fn lacks(&self, fault: &Fault) -> Option<&'static str> {
         match fault {
             Fault::Clog { .. } => Some("clog: turmoil holds messages back only in both directions at once"),
-            Fault::LossyLink { .. } => Some("lossy-link: turmoil sends nothing again that was lost"),
+            Fault::LossyLink { .. } => Some("lossy-link: turmoil does not retransmit lost packets"),
             _ => unsupported_by_adapters(fault),
         }
     }

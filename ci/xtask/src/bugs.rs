@@ -19,7 +19,7 @@ pub struct Bug {
     pub patch: PathBuf,
     /// The scenario that must find it, optionally followed by arguments of the sweep (`# scenario:`).
     pub scenario: String,
-    /// The properties that it may violate (`# property:` or `# law:`, with commas).
+    /// The properties that it may violate (`# property:`, with commas).
     pub properties: Vec<String>,
     /// The regression test that must fail (`# test:`), if it reverts a fix. It then has no scenario or properties.
     pub test: String,
@@ -79,8 +79,7 @@ impl Bug {
             scenario.is_empty() != (test.is_empty() && entries.is_empty()),
             "it must name either a scenario, or a test or corpus entry"
         );
-        let lists = values("# property:").chain(values("# law:"));
-        let properties = lists
+        let properties = values("# property:")
             .flat_map(|list| list.split([',', ' ']))
             .filter(|name| !name.is_empty());
         let properties: Vec<String> = properties.map(String::from).collect();
@@ -114,8 +113,8 @@ mod tests {
 
     #[test]
     fn a_header_needs_a_scenario_and_a_property_or_a_test() {
-        let parsed = bug("b", "# scenario: swarm\n# law: one, two\n# property: three").unwrap();
-        assert_eq!(parsed.properties, ["three", "one", "two"]);
+        let parsed = bug("b", "# scenario: swarm\n# property: one, two\n# property: three").unwrap();
+        assert_eq!(parsed.properties, ["one", "two", "three"]);
         assert_eq!(parsed.files, ["node/src/a.rs"]);
         assert!(bug("b", "# scenario: swarm\n# property:").is_err());
         assert!(bug("b", "# property: one").is_err());

@@ -63,28 +63,28 @@ struct Which {
 /// The last line of `sim sweep --json`.
 #[derive(Deserialize)]
 struct Summary {
-    first_broken: Option<Failure>,
+    first_failure: Option<Failure>,
 }
 
 #[derive(Deserialize)]
 struct Failure {
     seed: u64,
-    /// The original name of the property, which patch headers may use, too.
-    #[serde(rename = "law")]
-    alias: String,
+    failed: Failed,
+    /// All properties that the run violates. Which of them comes first depends on the seed.
     #[serde(default)]
+    violations: Vec<String>,
+}
+
+/// The first property that does not hold.
+#[derive(Deserialize)]
+struct Failed {
     property: String,
     /// If not, the check was inconclusive.
-    #[serde(rename = "broken")]
-    is_violated: bool,
-    /// All properties that the run violates. Which of them comes first depends on the seed.
-    violations: Vec<String>,
-    /// The message, from the line of its seed.
-    #[serde(skip)]
+    violated: bool,
     because: String,
 }
 
-impl Failure {
+impl Failed {
     /// Whether a task of a node has panicked. Their hosts are `n1`, `n2` and so on.
     fn is_panic_of_node(&self) -> bool {
         self.because
@@ -166,8 +166,8 @@ pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
         for engine in &arguments.engine {
             let label = format!("{:<36} {:<24} {engine:<8}", bug.name, bug.scenario);
             match find(&scratch.shell, &simulator, is_switched, engine, bug, arguments) {
-                Ok(Failure { seed, property, .. }) => {
-                    shell.print(format_args!("{label} found: seed {seed}, property {property}"));
+                Ok(Failure { seed, failed, .. }) => {
+                    shell.print(format_args!("{label} found: seed {seed}, property {}", failed.property));
                 }
                 Err(error) => {
                     shell.print(format_args!("{label} NOT FOUND: {error:#}"));
@@ -200,7 +200,7 @@ fn find(
         let seeds = format!("--seeds={seeds:?}");
         let mut words = vec![word(simulator)?, "--engine", engine, "sweep"];
         words.extend(bug.scenario.split_whitespace());
-        words.extend([seeds.as_str(), &jobs, "--until-broken", "--json"]);
+        words.extend([seeds.as_str(), &jobs, "--until-failure", "--json"]);
         let (status, lines) = shell.with("SEEDED_BUGS", seeded).capture(&words)?;
         if !seeded.is_empty() {
             fs::write(&output, &lines)?;
@@ -208,12 +208,7 @@ fn find(
         // The exit code is 1 if a property is violated.
         ensure!(matches!(status.code(), Some(0 | 1)), "the sweep failed ({status})");
         let summary: Summary = serde_json::from_str(lines.lines().last().context("the sweep printed nothing")?)?;
-        Ok(summary.first_broken.map(|failure| {
-            let mut runs = lines.lines().flat_map(serde_json::from_str::<serde_json::Value>);
-            let run = runs.find(|run| run["seed"] == failure.seed).unwrap_or_default();
-            let because = run["fails"]["because"].as_str().unwrap_or_default().to_owned();
-            Failure { because, ..failure }
-        }))
+        Ok(summary.first_failure)
     };
     search(bug, arguments.seeds, |seeds| {
         let failure = sweep(&bug.name, seeds)?;
@@ -235,18 +230,17 @@ fn search(bug: &Bug, seeds: u64, sweep: impl Fn(Range<u64>) -> Result<Option<Fai
             break;
         };
         // A run that ends early also violates properties that have nothing to do with the bug, such as those of its recovery phase.
-        let has_ended_early = failure.alias == "runs-to-the-end";
+        let failed = &mut failure.failed;
+        let has_ended_early = failed.property == "run-completion";
         let listed = failure.violations.iter().find(|property| bug.may_violate(property));
-        if failure.property.is_empty() || bug.may_violate(&failure.alias) {
-            failure.property.clone_from(&failure.alias);
-        } else if let Some(listed) = listed.filter(|_| !has_ended_early) {
-            failure.property.clone_from(listed);
+        if let Some(listed) = listed.filter(|_| !has_ended_early && !bug.may_violate(&failed.property)) {
+            failed.property.clone_from(listed);
         }
-        if failure.is_violated && bug.may_violate(&failure.property) || failure.is_panic_of_node() {
+        if failed.violated && bug.may_violate(&failed.property) || failed.is_panic_of_node() {
             return Ok(failure);
         }
         from = failure.seed + 1;
-        others.push(format!("{} (seed {})", failure.property, failure.seed));
+        others.push(format!("{} (seed {})", failed.property, failure.seed));
     }
     ensure!(!others.is_empty(), "{seeds} seeds pass");
     bail!(
@@ -267,13 +261,14 @@ mod tests {
         let sweep = |seeds: Range<u64>| {
             let mut failures = [(1, "another", true), (2, own, false), (5, own, true)].into_iter();
             let first = failures.find(|(seed, ..)| seeds.contains(seed));
-            Ok(first.map(|(seed, property, is_violated)| Failure {
+            Ok(first.map(|(seed, property, violated)| Failure {
                 seed,
-                alias: property.into(),
-                property: property.into(),
-                is_violated,
+                failed: Failed {
+                    property: property.into(),
+                    violated,
+                    because: String::new(),
+                },
                 violations: vec![property.into()],
-                because: String::new(),
             }))
         };
         assert_eq!(search(bug, 6, sweep).unwrap().seed, 5);
@@ -291,11 +286,12 @@ mod tests {
         ] {
             let failure = || Failure {
                 seed: 0,
-                alias: "runs-to-the-end".into(),
-                property: "run-completion".into(),
-                is_violated: true,
+                failed: Failed {
+                    property: "run-completion".into(),
+                    violated: true,
+                    because: format!("seed 0, at 1.000 s: {reason}"),
+                },
                 violations: Vec::new(),
-                because: format!("seed 0, at 1.000 s: {reason}"),
             };
             assert_eq!(
                 search(&Bug::all().unwrap()[0], 1, |_| Ok(Some(failure()))).is_ok(),

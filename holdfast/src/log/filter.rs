@@ -1,4 +1,4 @@
-//! The filter of the log. `log.filter` names modules as `node::MODULE`, whichever crate has them, or by an earlier name.
+//! The filter of the log. `log.filter` names modules as `node::MODULE`, whichever crate has them.
 
 use node::config::Log;
 use tracing::level_filters::LevelFilter;
@@ -18,48 +18,12 @@ const CRATES: &[&str] = &[
     "node_subscriptions",
 ];
 
-/// Earlier names of modules, oldest first, and what has become of each.
-const RENAMED_MODULES: &[(&str, &[&str])] = &[
-    ("node::raft", &["node::replication"]),
-    ("node::cold", &["node::objects", "node::tiering", "node::backup"]),
-    ("node::restore", &["node::backup::restore"]),
-    ("node::start", &["node::server"]),
-    ("node::door", &["node::server"]),
-    ("node::cluster::refill", &["node::cluster::quarantine"]),
-    (
-        "node::service::catch_up",
-        &["node::service::catch_up", "node::service::replica_states"],
-    ),
-    ("node::server::listener", &["node::listener"]),
-    ("node::server", &["node::server", "node::listener"]),
-    ("node", CRATES),
-    ("node_dataplane::service::subscriptions", &["node_subscriptions"]),
-    (
-        "node_dataplane::service",
-        &["node_dataplane::service", "node_subscriptions"],
-    ),
-    ("node_dataplane", &["node_dataplane", "node_subscriptions"]),
-    ("node_controlplane", &["node_controlplane", "node_coldstorage"]),
-];
-
-/// The module that a directive names, or the level if it names none.
-fn target(directive: &str) -> &str {
-    directive.split(['=', '[']).next().unwrap_or_default()
-}
-
-/// The directives for today's modules and crates.
-fn current_directives(directive: &str) -> Vec<String> {
-    let mut directives = vec![directive.to_owned()];
-    for (former, current) in RENAMED_MODULES {
-        let rename = |directive: String| match directive.strip_prefix(former) {
-            Some(rest) if rest.starts_with([':', '=', '[']) => {
-                current.iter().map(|name| format!("{name}{rest}")).collect()
-            }
-            _ => vec![directive],
-        };
-        directives = directives.into_iter().flat_map(rename).collect();
+/// The directive for each crate, if it names `node` or one of its modules.
+fn in_each_crate(directive: &str) -> Vec<String> {
+    match directive.strip_prefix("node") {
+        Some(rest) if rest.starts_with([':', '=', '[']) => CRATES.iter().map(|name| format!("{name}{rest}")).collect(),
+        _ => vec![directive.to_owned()],
     }
-    directives
 }
 
 /// Why `log.filter` is invalid.
@@ -86,10 +50,7 @@ pub(crate) fn filter(log: &Log) -> Result<EnvFilter, FilterError> {
     if let Some(word) = each.find(|word| !word.contains(['=', '[']) && !is_level(word)) {
         return Err(FilterError::UnknownLevel(word.to_owned()));
     }
-    let mut directives: Vec<&str> = directives.split(',').map(str::trim).collect();
-    // A module and its submodule may have the same name today. Then the directive of the submodule must come later.
-    directives.sort_by_key(|directive| target(directive).len());
-    let directives: Vec<String> = directives.into_iter().flat_map(current_directives).collect();
+    let directives: Vec<String> = directives.split(',').map(str::trim).flat_map(in_each_crate).collect();
     // openraft logs every step. Later directives override this one.
     Ok(EnvFilter::try_new(format!("openraft=error,{}", directives.join(",")))?)
 }
@@ -102,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_for_modules_of_earlier_releases_still_works() {
+    fn a_module_of_node_is_found_in_its_crate() {
         let debugged = |directives: &str| {
             let log = Log {
                 filter: directives.to_owned(),
@@ -126,21 +87,10 @@ mod tests {
         for (directives, modules) in [
             ("info", ""),
             ("info,node::replication=debug", "log"),
-            ("node::raft=debug", "log"),
-            ("node::raft::log=trace", "log"),
-            ("node::rafting=debug", ""),
-            ("node::cold=debug", "objects tiering"),
-            ("node_controlplane=debug", "tiering"),
-            ("node_controlplane::tiering=debug", "tiering"),
-            ("node::tiering=warn,node_controlplane=debug", ""),
-            ("node::door=debug", "listener server"),
-            ("node::server::listener=warn,node::server=debug", "server"),
+            ("node::replication::log=trace", "log"),
+            ("node::tiering=debug", "tiering"),
+            ("node_subscriptions=debug", "wakes"),
             ("node::objects=warn,node=debug", "log tiering listener server wakes"),
-            ("node::service=debug", "wakes"),
-            ("node_dataplane=debug", "wakes"),
-            ("node_dataplane::service::subscriptions=debug", "wakes"),
-            ("node::service::subscriptions::wakes=debug", "wakes"),
-            ("node::service::subscriptions=warn,node::service=debug", ""),
         ] {
             assert_eq!(debugged(directives), modules, "{directives}");
         }

@@ -23,7 +23,6 @@ use futures_util::future::{join, join_all};
 use jepsen::checker::PROPERTIES;
 use jepsen::client::Client;
 use jepsen::history::Recorder;
-use jepsen::names::PROPERTY_NAMES;
 use jepsen::report::{RunInfo, to_text_with};
 use jepsen::transport::Transport;
 use jepsen::verdict::check;
@@ -122,10 +121,7 @@ async fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let results = check(&PROPERTIES, &history);
-    print!(
-        "{}",
-        to_text_with(&history, &results, &RunInfo::default(), PROPERTY_NAMES)
-    );
+    print!("{}", to_text(&history, &results, &RunInfo::default()));
     if results.iter().all(|result| result.verdict.passes()) {
         ExitCode::SUCCESS
     } else {

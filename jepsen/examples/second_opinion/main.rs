@@ -53,7 +53,7 @@ impl Tally {
         let ours = check_stream(history, stream, Budget::default());
         match (theirs, &ours) {
             (true, Verdict::Holds) => self.hold += 1,
-            (false, Verdict::Broken { .. }) => self.broken += 1,
+            (false, Verdict::Violated { .. }) => self.broken += 1,
             (_, Verdict::Unknown { because }) => {
                 self.undecided += 1;
                 println!("  {stream}{what}: inconclusive (linearizable by the reference checker: {theirs}): {because}");

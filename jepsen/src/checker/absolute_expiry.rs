@@ -12,8 +12,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("absolute-expiry", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     for StreamHistory { stream, events, .. } in history.by_stream() {
         // Every attempt to create the stream, with its expiry time.
@@ -28,7 +26,7 @@ fn check(history: &History) -> Verdict {
             let violation = too_early(&creates, event, history).or_else(|| too_late(&creates, event, history));
             if let Some((other, what)) = violation {
                 let because = format!("{stream}: request {event} {what} set by request {other}");
-                return PROPERTY.broken(because, [other.id, event.id]);
+                return PROPERTY.violated(because, [other.id, event.id]);
             }
         }
     }

@@ -37,7 +37,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
                 Ok(None) => {}
                 Ok(Some(exemption)) => context.exempt(exemption),
                 Err(why) => {
-                    return PROPERTY.broken(format!("{}: request {event} ({call}): {why}", event.stream), [event.id]);
+                    return PROPERTY.violated(format!("{}: request {event} ({call}): {why}", event.stream), [event.id]);
                 }
             }
             if worlds.is_inconclusive() {
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn hundreds_of_candidate_states_are_checked() {
         assert_eq!(read_after(5, "edcba"), Verdict::Holds);
-        assert!(matches!(read_after(5, "edcbb"), Verdict::Broken { .. }));
+        assert!(matches!(read_after(5, "edcbb"), Verdict::Violated { .. }));
     }
 
     #[test]

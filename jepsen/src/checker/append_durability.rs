@@ -13,8 +13,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("append-durability", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     let is_covered = |stream: &&StreamHistory<'_>| stream.lives_once && stream.policy.is_none();
     let mut verdict = Verdict::Holds;
@@ -32,7 +30,7 @@ fn check(history: &History) -> Verdict {
             for (place, (tag, event)) in session.tags.iter().enumerate() {
                 if let Some(before) = places.insert(*tag, place) {
                     let because = format!("{stream}: record {tag} is stored twice, at positions {before} and {place}");
-                    return PROPERTY.broken(because, writers(history, *tag, event.id));
+                    return PROPERTY.violated(because, writers(history, *tag, event.id));
                 }
             }
             let Some((last, count)) = session.reached_tail.filter(|_| !session.local) else {
@@ -45,7 +43,7 @@ fn check(history: &History) -> Verdict {
                 if places.get(tag).is_none_or(|place| *place >= count) {
                     let because =
                         format!("{stream}: acknowledged append {append} ({tag}) is missing from the later read {last}");
-                    return PROPERTY.broken(because, [append.id, last.id]);
+                    return PROPERTY.violated(because, [append.id, last.id]);
                 }
             }
             newest_read = newest_read.max(last.invoked.order);

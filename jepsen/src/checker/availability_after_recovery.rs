@@ -13,8 +13,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("availability-after-recovery", check);
 
-deprecated_names!(property);
-
 /// How long after the beginning of the recovery phase a call may still fail, in nanoseconds.
 pub const GRACE_NS: u64 = 3_000_000_000;
 
@@ -133,7 +131,7 @@ fn broken((event, of): Call<'_>, why: &str) -> Verdict {
     let (stream, client, node) = (&event.stream, event.client, node_name(event.node));
     let because = format!("{stream}: request {event}{of} from client {client} to {node} {why}");
     let operations: Vec<u32> = of.is_empty().then_some(event.id).into_iter().collect();
-    PROPERTY.broken(because, operations)
+    PROPERTY.violated(because, operations)
 }
 
 /// Whether this is a read that the server broke off because its stream was deleted or trimmed. One without an answer lasts until the client's

@@ -61,7 +61,7 @@ pub fn check_in(
     // The fork workload numbers its requests separately.
     let is_numbered = history.events.get(event.id as usize) == Some(event);
     let operations: Vec<u32> = is_numbered.then_some(event.id).into_iter().collect();
-    Verdict::broken(NAME, because, operations)
+    Verdict::violated(NAME, because, operations)
 }
 
 /// Why a request has no complete response, unless an exemption applies.

@@ -4,11 +4,10 @@ use super::availability_after_recovery::{exemption_of_code, has_lost_a_race, is_
 use crate::context::Context;
 use crate::exemption::Exemption;
 use crate::history::{Ending, Event, History, Refusal, node_name};
-use crate::names::PROPERTY_NAMES;
 use crate::verdict::Verdict;
 
 /// The [original name](crate::names) of the property.
-pub const NAME: &str = PROPERTY_NAMES.original("availability-without-faults");
+pub const NAME: &str = "availability-without-faults";
 
 /// Checks the calls that ended before this time of the run, in nanoseconds.
 #[must_use]
@@ -29,7 +28,7 @@ pub fn check_in(history: &History, first_fault_ns: u64, context: &Context) -> Ve
     };
     let Event { id, stream, client, .. } = event;
     let node = node_name(event.node);
-    Verdict::broken(
+    Verdict::violated(
         NAME,
         format!("{stream}: request {id} from client {client} to {node} failed before any fault was injected: {why}"),
         [*id],
@@ -83,6 +82,6 @@ mod tests {
         let history = new_log().stored(1).unknown(2).history();
         let failed = history.events[2].returned.map_or(0, |returned| returned.ns);
         assert_eq!(check(&history, failed), Verdict::Holds);
-        assert!(matches!(check(&history, failed + 1), Verdict::Broken { .. }));
+        assert!(matches!(check(&history, failed + 1), Verdict::Violated { .. }));
     }
 }

@@ -17,8 +17,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("bucket-linearizability", check);
 
-deprecated_names!(property);
-
 /// With more configurations at once the check gives up.
 const CONFIGURATIONS_MAX: usize = 100_000;
 
@@ -290,7 +288,7 @@ impl Search<'_> {
         );
         let open = self.open.iter().map(|open| self.calls[*open as usize].event.id);
         let operations: BTreeSet<u32> = open.chain([event.id]).collect();
-        PROPERTY.broken(because, Vec::from_iter(operations))
+        PROPERTY.violated(because, Vec::from_iter(operations))
     }
 }
 

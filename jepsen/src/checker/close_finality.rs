@@ -6,8 +6,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("close-finality", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     for part in history.by_stream().iter().filter(|part| part.lives_once) {
         let stream = part.stream;
@@ -19,7 +17,7 @@ fn check(history: &History) -> Verdict {
             if let Some(what) = contradicts(event) {
                 let because =
                     format!("{stream}: request {first} found the stream closed, but the later request {event} {what}");
-                return PROPERTY.broken(because, [first.id, event.id]);
+                return PROPERTY.violated(because, [first.id, event.id]);
             }
         }
     }

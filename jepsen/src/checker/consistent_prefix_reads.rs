@@ -13,8 +13,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("consistent-prefix-reads", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     check_in(history, &Context::default())
 }
@@ -49,7 +47,7 @@ fn are_prefixes(stream: &str, sessions: &[Session<'_>]) -> Verdict {
                 let because = format!(
                     "{stream}: local read {event} on {node} returned {seen} at position {place}, expected {tag}"
                 );
-                return PROPERTY.broken(because, [event.id, other.id]);
+                return PROPERTY.violated(because, [event.id, other.id]);
             }
         }
         if let Some((extra, event)) = local.tags.get(whole.tags.len())
@@ -59,7 +57,7 @@ fn are_prefixes(stream: &str, sessions: &[Session<'_>]) -> Verdict {
             let because = format!(
                 "{stream}: local read {event} on {node} returned {extra}, which is missing from a later read to the tail"
             );
-            return PROPERTY.broken(because, [event.id]);
+            return PROPERTY.violated(because, [event.id]);
         }
     }
     Verdict::Holds
@@ -90,7 +88,7 @@ fn never_shrink<P: Ord>(stream: &str, sessions: &[Session<'_>], process_of: impl
                 let because = format!(
                     "{stream}: local reads on {node} regressed from {more} records (read {before}) to {records} (read {event})"
                 );
-                return PROPERTY.broken(because, [before.id, event.id]);
+                return PROPERTY.violated(because, [before.id, event.id]);
             }
         }
     }

@@ -12,8 +12,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("delete-finality", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     for part in history.by_stream() {
         let stream = part.stream;
@@ -42,7 +40,7 @@ fn check(history: &History) -> Verdict {
             if let Some(tag) = seen.tags.iter().find(is_deleted) {
                 let because =
                     format!("{stream}: read {event} returned record {tag}, which request {delete} had deleted");
-                return PROPERTY.broken(because, [settled[tag].1, delete.id, event.id]);
+                return PROPERTY.violated(because, [settled[tag].1, delete.id, event.id]);
             }
         }
     }

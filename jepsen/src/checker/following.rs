@@ -30,7 +30,7 @@ mod tests {
         #[track_caller]
         fn is_found_by(&mut self, properties: &[&str]) -> &mut Self {
             let results = PROPERTIES.iter().zip(check(&PROPERTIES, &self.history()));
-            let broken = results.filter(|(_, result)| matches!(result.verdict, Verdict::Broken { .. }));
+            let broken = results.filter(|(_, result)| matches!(result.verdict, Verdict::Violated { .. }));
             let mut broken: Vec<String> = broken.map(|(property, _)| property.to_string()).collect();
             broken.retain(|name| name != "minimum-activity");
             let has_all = properties.iter().all(|name| broken.iter().any(|found| found == name));

@@ -23,8 +23,6 @@ use violation::Violation;
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("fork-isolation", check);
 
-deprecated_names!(property);
-
 /// One creation of a stream: from a create that may have taken effect to a delete that may have.
 struct Incarnation<'a> {
     created: &'a Event,
@@ -117,7 +115,7 @@ fn check(history: &History) -> Verdict {
         if let Err(because) = result {
             let (stream, node) = (&event.stream, node_name(event.node));
             let because = format!("{stream}: request {event} (fork workload) to {node}: {because}");
-            return PROPERTY.broken(because, []);
+            return PROPERTY.violated(because, []);
         }
     }
     Verdict::Holds

@@ -12,8 +12,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("fork-prefix-integrity", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     let (mut written, mut forked) = (BTreeMap::<Tag, &Event>::new(), BTreeMap::<Tag, &Event>::new());
     for event in &history.forks {
@@ -41,7 +39,7 @@ fn check(history: &History) -> Verdict {
                     "{stream}: read {event} shows that the fork created by request {fork} (first record {tag}) \
                      inherited data from the later request {newest} to {source}"
                 );
-                return PROPERTY.broken(because, []);
+                return PROPERTY.violated(because, []);
             }
             let both = newest.into_iter().chain(written.get(tag).copied());
             newest = both.max_by_key(|event| event.invoked.order);

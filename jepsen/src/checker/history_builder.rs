@@ -181,7 +181,7 @@ impl HistoryBuilder {
         let history = self.history();
         let calls: Vec<String> = history.all_events().map(describe).collect();
         match (check(&history), is_valid) {
-            (Verdict::Holds, true) | (Verdict::Broken { .. }, false) => self,
+            (Verdict::Holds, true) | (Verdict::Violated { .. }, false) => self,
             (verdict, _) => panic!("unexpected verdict {verdict:?} on\n{}", calls.join("\n")),
         }
     }
@@ -200,7 +200,7 @@ impl HistoryBuilder {
     #[track_caller]
     pub(crate) fn violates_by(&mut self, check: impl Fn(&History) -> Verdict, calls: &[u32]) {
         match check(&self.history()) {
-            Verdict::Broken { operations, .. } => assert_eq!(operations, calls),
+            Verdict::Violated { operations, .. } => assert_eq!(operations, calls),
             verdict => panic!("unexpected verdict {verdict:?}"),
         }
     }

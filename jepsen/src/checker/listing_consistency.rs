@@ -12,8 +12,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("listing-consistency", check);
 
-deprecated_names!(property);
-
 /// The creates and deletes of each stream, by its path.
 type Changes<'a> = BTreeMap<&'a str, Vec<&'a Event>>;
 
@@ -29,7 +27,7 @@ fn check(history: &History) -> Verdict {
             && let Some(wrong) = contradicts(op, answer, || presences(&changes, event))
         {
             let because = format!("{}: the response to request {event} {wrong}", event.stream);
-            return PROPERTY.broken(because, [event.id]);
+            return PROPERTY.violated(because, [event.id]);
         }
     }
     Verdict::Holds

@@ -15,8 +15,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("live-read-delivery", check);
 
-deprecated_names!(property);
-
 /// How long a new record may take to reach a reader, in nanoseconds: longer than a follower takes to learn what is committed.
 pub const NEWS_NS: u64 = 1_500_000_000;
 
@@ -65,7 +63,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
                 let because = format!(
                     "{stream}: live read {event} on {node} stopped at offset {next}, and missed the {what} at {end} (request {append})"
                 );
-                return PROPERTY.broken(because, [append.id, event.id]);
+                return PROPERTY.violated(because, [append.id, event.id]);
             }
         }
     }

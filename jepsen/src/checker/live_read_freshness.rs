@@ -34,7 +34,7 @@ fn check(history: &History) -> Verdict {
                      returned {what} {} to read {other}",
                     known.next
                 );
-                return PROPERTY.broken(because, [other.id, live.id]);
+                return PROPERTY.violated(because, [other.id, live.id]);
             }
         }
     }

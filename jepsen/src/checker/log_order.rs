@@ -17,8 +17,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("log-order", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     let streams = history.by_stream();
     Verdict::first_failure(streams.iter().filter(|part| part.lives_once).map(check_log))
@@ -47,7 +45,7 @@ pub fn check_log(part: &StreamHistory<'_>) -> Verdict {
         };
         if contents.get(content.count as usize) != Some(&content) {
             let because = format!("{stream}: read {event} is not a prefix of the longest read");
-            return PROPERTY.broken(because, [event.id]);
+            return PROPERTY.violated(because, [event.id]);
         }
         reads[content.count as usize].push(event);
     }
@@ -58,7 +56,7 @@ pub fn check_log(part: &StreamHistory<'_>) -> Verdict {
         if let Some(tag) = place.checked_sub(1).map(|before| order[before]) {
             let Some(writer) = unread.remove(&tag) else {
                 let because = format!("{stream}: record {tag} was never written, or is stored twice");
-                return PROPERTY.broken(because, reads.iter().map(|event| event.id).collect::<Vec<_>>());
+                return PROPERTY.violated(because, reads.iter().map(|event| event.id).collect::<Vec<_>>());
             };
             if let Err(broken) = sequence.push(&[writer]) {
                 return broken;
@@ -104,7 +102,7 @@ impl<'a> Sequence<'a> {
             let because = format!(
                 "{stream}: the log orders request {latest} before {event}, which completed before {latest} started"
             );
-            return Err(PROPERTY.broken(because, [latest.id, event.id]));
+            return Err(PROPERTY.violated(because, [latest.id, event.id]));
         }
         let all = self.latest.into_iter().chain(events.iter().copied());
         self.latest = all.max_by_key(|event| event.invoked.order);

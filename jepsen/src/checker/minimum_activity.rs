@@ -6,8 +6,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("minimum-activity", check);
 
-deprecated_names!(property);
-
 /// The least number of acknowledged writes.
 pub const STORED_MIN: usize = 10;
 
@@ -15,14 +13,14 @@ fn check(history: &History) -> Verdict {
     let stored = history.events.iter().filter(|event| event.stored()).count();
     let has_records = |event: &Event| event.seen().is_some_and(|(_, seen)| !seen.tags.is_empty());
     if stored < STORED_MIN {
-        PROPERTY.broken(
+        PROPERTY.violated(
             format!("only {stored} writes were acknowledged, expected at least {STORED_MIN}"),
             [],
         )
     } else if !history.events.iter().any(has_records) {
-        PROPERTY.broken("no read returned a record", [])
-    } else if history.blows == Some(0) {
-        PROPERTY.broken("no fault was injected", [])
+        PROPERTY.violated("no read returned a record", [])
+    } else if history.faults == Some(0) {
+        PROPERTY.violated("no fault was injected", [])
     } else {
         Verdict::Holds
     }
@@ -39,7 +37,7 @@ mod tests {
         let mut run = new_log();
         run.stored_up_to(10).violates(check).reads(&[1]).satisfies(check);
         let mut history = run.history();
-        history.blows = Some(0);
-        assert!(matches!(check(&history), Verdict::Broken { .. }));
+        history.faults = Some(0);
+        assert!(matches!(check(&history), Verdict::Violated { .. }));
     }
 }

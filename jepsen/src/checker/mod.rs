@@ -29,7 +29,7 @@
 //! | [`availability_after_recovery`] | no request fails in the recovery phase |
 //! | [`minimum_activity`] | the run had writes, reads and faults |
 //!
-//! Reports write the names with hyphens; [`names`](crate::names) lists their aliases. [`following`] maps the guarantees for live readers to
+//! Reports write the names with hyphens. [`following`] maps the guarantees for live readers to
 //! these properties.
 
 pub mod absolute_expiry;
@@ -68,10 +68,7 @@ pub mod ttl_expiry;
 use crate::context::Context;
 use crate::history::History;
 use crate::linear;
-use crate::names::PROPERTY_NAMES;
 use crate::verdict::{CheckResult, Property, Verdict};
-
-deprecated_names!(checker);
 
 /// All properties that every run must have: first those that show what is wrong, then those about delays and coverage.
 pub const PROPERTIES: [Property; 20] = [
@@ -100,16 +97,14 @@ pub const PROPERTIES: [Property; 20] = [
 /// A property by its current or original name.
 #[must_use]
 pub fn property(name: &str) -> Option<Property> {
-    PROPERTIES
-        .into_iter()
-        .find(|property| PROPERTY_NAMES.same(property.name, name))
+    PROPERTIES.into_iter().find(|property| property.name == name)
 }
 
 /// [`check`](crate::verdict::check) with a context, which narrows exemptions and counts them.
 #[must_use]
 pub fn check_in(properties: &[Property], history: &History, context: &Context) -> Vec<CheckResult> {
     let result = |property: &Property| CheckResult {
-        law: property.name.into(),
+        property: property.name.into(),
         verdict: match contextual(property) {
             Some(checker) => checker(history, context),
             None => (property.judge)(history),

@@ -21,7 +21,7 @@ pub fn check(history: &History) -> Verdict {
     let (stream, client, node) = (&event.stream, event.client, node_name(event.node));
     let because =
         format!("{stream}: request {event} from client {client} to {node} was rejected without a reason: {refusal}");
-    Verdict::broken(NAME, because, [event.id])
+    Verdict::violated(NAME, because, [event.id])
 }
 
 fn has_reason(event: &Event, refusal: &Refusal, history: &History) -> bool {

@@ -14,8 +14,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("offset-monotonicity", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     let checks = [
         bytes_add_up,
@@ -44,7 +42,7 @@ fn bytes_add_up(history: &History) -> Verdict {
                 let because = format!(
                     "{stream}: read {event} returned {bytes} bytes from offset {from}, but the next offset {next}"
                 );
-                return PROPERTY.broken(because, [event.id]);
+                return PROPERTY.violated(because, [event.id]);
             }
         }
     }
@@ -64,7 +62,7 @@ fn same_record_at_the_same_place(history: &History) -> Verdict {
                     let stream = part.stream;
                     let because =
                         format!("{stream}: position {place} holds {known} in read {first}, but {tag} in read {event}");
-                    return PROPERTY.broken(because, [first.id, event.id]);
+                    return PROPERTY.violated(because, [first.id, event.id]);
                 }
             }
         }
@@ -91,7 +89,7 @@ fn same_content_before_the_same_record(history: &History) -> Verdict {
                     let because = format!(
                         "{stream}: the {count} records before {tag} in read {first} differ from those in read {event}"
                     );
-                    return PROPERTY.broken(because, [first.id, event.id]);
+                    return PROPERTY.violated(because, [first.id, event.id]);
                 }
                 content = content.then(*tag);
             }
@@ -115,7 +113,7 @@ fn tokens_follow_contents(history: &History) -> Verdict {
             let because = format!(
                 "{stream}: the offset after {count} records is {token} in read {first}, but {next} in read {event}"
             );
-            return PROPERTY.broken(because, [first.id, event.id]);
+            return PROPERTY.violated(because, [first.id, event.id]);
         }
     }
     let pairs = tokens.iter().zip(tokens.iter().skip(1));
@@ -123,7 +121,7 @@ fn tokens_follow_contents(history: &History) -> Verdict {
         if stream == other_stream && low >= high {
             let because =
                 format!("{stream}: offsets do not increase: {low} after {fewer} records, {high} after {more}");
-            return PROPERTY.broken(because, [one.id, other.id]);
+            return PROPERTY.violated(because, [one.id, other.id]);
         }
     }
     Verdict::Holds
@@ -150,7 +148,7 @@ fn acknowledged_offsets_grow(history: &History) -> Verdict {
                     "offsets that contradict real-time order"
                 };
                 let because = format!("{stream}: appends {other} and {event} returned {wrong}: {before} and {offset}");
-                return PROPERTY.broken(because, [other.id, event.id]);
+                return PROPERTY.violated(because, [other.id, event.id]);
             }
             if latest_begun.is_none_or(|(_, other)| other.invoked.order < event.invoked.order) {
                 latest_begun = Some((offset, event));

@@ -69,7 +69,7 @@ pub fn check(history: &History, has_stable_leader: impl Fn(&Event) -> bool) -> V
             let because = format!(
                 "{stream}: {producer} was rejected, although its predecessor was acknowledged within {wait_ms} ms: {refusal}"
             );
-            return Verdict::broken(NAME, because, [event.id]);
+            return Verdict::violated(NAME, because, [event.id]);
         }
     }
     Verdict::Holds
@@ -91,7 +91,7 @@ mod tests {
     fn a_rejection_is_found_if_the_predecessor_arrived_in_time() {
         let history = rejected(|run| run.pass(20).stores(producing(1, 1, 0)));
         let verdict = check(&history, |_| true);
-        assert!(matches!(verdict, Verdict::Broken { operations, .. } if operations == [1]));
+        assert!(matches!(verdict, Verdict::Violated { operations, .. } if operations == [1]));
         assert_eq!(check(&history, |_| false), Verdict::Holds);
     }
 

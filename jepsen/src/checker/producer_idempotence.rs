@@ -15,8 +15,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("producer-idempotence", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     let streams = history.by_stream();
     let verdicts = streams.iter().filter(|part| part.lives_once).flat_map(|part| {
@@ -35,7 +33,7 @@ fn answers(stream: &str, claims: &[(&Producer, &Event)]) -> Verdict {
     for (claim, event) in claims.iter().filter(|(_, event)| event.stored()) {
         if let Some(first) = stored.insert(claim, event) {
             let because = format!("{stream}: {claim} was accepted twice as a new append");
-            return PROPERTY.broken(because, [first.id, event.id]);
+            return PROPERTY.violated(because, [first.id, event.id]);
         }
     }
     for (Producer { id, epoch, .. }, event) in &stored {
@@ -44,7 +42,7 @@ fn answers(stream: &str, claims: &[(&Producer, &Event)]) -> Verdict {
         if let Some((_, newer)) = newer {
             let because =
                 format!("{stream}: producer {id} was not fenced: epoch {epoch} was accepted after a newer one");
-            return PROPERTY.broken(because, [newer.id, event.id]);
+            return PROPERTY.violated(because, [newer.id, event.id]);
         }
     }
     Verdict::Holds
@@ -72,7 +70,7 @@ fn contents(part: &StreamHistory<'_>, claims: &[(&Producer, &Event)]) -> Verdict
             };
             if !follows {
                 let because = format!("{stream}: read {read} returned {claim} out of sequence");
-                return PROPERTY.broken(because, [event.id, read.id]);
+                return PROPERTY.violated(because, [event.id, read.id]);
             }
         }
         let Some((read, count)) = session.reached_tail.filter(|_| !session.local) else {
@@ -84,7 +82,7 @@ fn contents(part: &StreamHistory<'_>, claims: &[(&Producer, &Event)]) -> Verdict
             if must_be_there && found.get(claim).is_none_or(|place| *place >= count) {
                 let because =
                     format!("{stream}: {claim} was acknowledged as a duplicate, but is missing from read {read}");
-                return PROPERTY.broken(because, [event.id, read.id]);
+                return PROPERTY.violated(because, [event.id, read.id]);
             }
         }
     }

@@ -13,8 +13,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("read-integrity", check);
 
-deprecated_names!(property);
-
 /// The attempts at one record.
 struct Attempts<'a> {
     first: &'a Event,
@@ -38,7 +36,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
     for part in history.by_stream() {
         for (event, read, seen) in part.reads() {
             let broken = |what: String, operations: &[u32]| {
-                PROPERTY.broken(format!("{}: read {event} {what}", part.stream), operations)
+                PROPERTY.violated(format!("{}: read {event} {what}", part.stream), operations)
             };
             let is_damaged = seen.garbage.is_some() || (seen.up_to_date && seen.inside_a_record);
             if is_damaged && !part.lives_once && !read.begins() && may_span_incarnations(&part, event) {

@@ -20,8 +20,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("retention-enforced", check);
 
-deprecated_names!(property);
-
 const MS: u64 = 1_000_000;
 
 /// How long a record that is too old may still exist in the recovery phase: the interval between two checks, a proposal, and the election
@@ -38,7 +36,7 @@ fn check(history: &History) -> Verdict {
             Some(policy) => Positions::of(&part.events, policy, history)?.check(),
         });
         if let Err((because, operations)) = result {
-            return PROPERTY.broken(format!("{}: {because}", part.stream), operations);
+            return PROPERTY.violated(format!("{}: {because}", part.stream), operations);
         }
     }
     Verdict::Holds

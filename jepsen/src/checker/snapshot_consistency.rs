@@ -14,15 +14,13 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("snapshot-consistency", check);
 
-deprecated_names!(property);
-
 fn check(history: &History) -> Verdict {
     for part in history.by_stream() {
         let stream = part.stream;
         let published: Vec<(&Snapshot, &Event)> = part.calls().filter_map(publishing).collect();
         let known: Vec<(&str, &Event)> = part.calls().filter_map(known).collect();
         for event in part.calls() {
-            let broken = |what: String| PROPERTY.broken(format!("{stream}: request {event} {what}"), [event.id]);
+            let broken = |what: String| PROPERTY.violated(format!("{stream}: request {event} {what}"), [event.id]);
             let ended = event.returned_order();
             if let Ending::Done(Answer::Newest { garbage, .. }) = &event.ending
                 && let Some(garbage) = garbage
@@ -51,7 +49,7 @@ fn check(history: &History) -> Verdict {
                     let because = format!(
                         "{stream}: request {by} {how} a snapshot at {newest}, but the later request {event} returned {found}"
                     );
-                    return PROPERTY.broken(because, [by.id, event.id]);
+                    return PROPERTY.violated(because, [by.id, event.id]);
                 }
             }
             let is_replaced = |below: Option<&String>| {

@@ -20,8 +20,6 @@ use crate::verdict::{Property, Verdict};
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("ttl-expiry", check);
 
-deprecated_names!(property);
-
 const MS: u64 = 1_000_000;
 
 /// A use of unknown outcome may take effect this much later.
@@ -74,7 +72,7 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
             };
             if let Some((used, what)) = violation {
                 let because = format!("{stream}: request {event} {what} its renewal by request {used}");
-                return PROPERTY.broken(because, [used.id, event.id]);
+                return PROPERTY.violated(because, [used.id, event.id]);
             }
         }
     }

@@ -8,7 +8,7 @@ use http::{Request, Response, StatusCode};
 
 use super::events::{Event, Events};
 use super::{Client, malformed, not_done, text, unanswered};
-use crate::history::extensions::{Call, Details, Reply, Support};
+use crate::history::extensions::{Details, Support};
 use crate::history::{Action, Answer, BucketOp, Ending, Op, OwnCall, OwnReply};
 use crate::transport::{Piece, Pieces};
 
@@ -19,7 +19,6 @@ impl Client {
     /// Sends a request to a stream that only this client uses. Returns the id of its event, too.
     pub async fn own(&self, node: usize, stream: &Arc<str>, call: &OwnCall) -> (u32, Ending) {
         let id = self.begin(node, stream, Op::Bucket(BucketOp::OfSoleUser(Box::new(call.clone()))));
-        let call = &Call::unpack(call);
         let ending = match request::build(stream, call, id, self.transport.epoch_ms()) {
             Err(error) => malformed(error),
             Ok(request) if call.is_for_events() => self.own_events(node, request, call).await,
@@ -36,22 +35,25 @@ impl Client {
         (id, self.end(id, ending))
     }
 
-    async fn own_events(&self, node: usize, request: Request<Bytes>, call: &Call) -> Ending {
+    async fn own_events(&self, node: usize, request: Request<Bytes>, call: &OwnCall) -> Ending {
         match self.transport.open(node, request, self.deadline).await {
             Err(error) => unanswered(error),
             Ok(response) if response.status() == StatusCode::OK => {
                 let base64 = text(response.headers(), "Stream-SSE-Data-Encoding").is_some();
-                let Reply { base, mut details } = reply::of_headers(response.headers());
+                let OwnReply {
+                    earliest, mut details, ..
+                } = reply::of_headers(response.headers());
                 let events = Events::new(base64, self.bare_events);
                 match up_to_the_tail(response.into_body(), events, self.deadline, &mut details).await {
-                    Some(last) => {
-                        let base = OwnReply {
+                    Some(last) => self.own_done(
+                        call,
+                        OwnReply {
                             base64,
-                            earliest: base.earliest,
+                            earliest,
+                            details,
                             ..last
-                        };
-                        self.own_done(call, Reply { base, details })
-                    }
+                        },
+                    ),
                     None => Ending::Unknown("event stream interrupted before the tail".into()),
                 }
             }
@@ -62,20 +64,19 @@ impl Client {
         }
     }
 
-    fn own_ending(&self, call: &Call, response: &Response<Bytes>) -> Ending {
+    fn own_ending(&self, call: &OwnCall, response: &Response<Bytes>) -> Ending {
         match is_unclear(response.status()) {
             true => not_done(&Op::Head, response),
             false => self.own_done(call, reply::of_response(call, response)),
         }
     }
 
-    fn own_done(&self, call: &Call, mut reply: Reply) -> Ending {
+    fn own_done(&self, call: &OwnCall, mut reply: OwnReply) -> Ending {
         reply.details.epoch_ms = self.transport.epoch_ms();
-        let recorded = match call.options.support {
-            Support::Irrelevant => reply.base,
-            Support::Unknown | Support::Confirmed => reply.pack(),
-        };
-        Ending::Done(Answer::Own(Box::new(recorded)))
+        if call.options.support == Support::Irrelevant {
+            reply.details = Details::default();
+        }
+        Ending::Done(Answer::Own(Box::new(reply)))
     }
 }
 

@@ -1,27 +1,14 @@
-//! The parts of a model client's requests and responses for which [`OwnCall`] and [`OwnReply`] have no field.
-//!
-//! Both types are public and exhaustive, so a new field would break programs that construct them. A history therefore stores [`Options`]
-//! in [`OwnCall::if_none_match`] and [`Details`] in [`OwnReply::etag`], each as a JSON array that also holds the field's own value. No
-//! entity tag begins with `[`. Only this file knows the encoding: all other code uses [`Call`] and [`Reply`].
+//! The options of a model client's requests, and the details of its responses.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::{Deref, DerefMut};
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, NewStream, OwnCall, OwnReply, Policy, Write};
 
 /// The `offset` that selects the newest snapshot.
 pub(crate) const SNAPSHOT: &str = "snapshot";
-
-/// A request with its options.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Call {
-    pub(crate) base: OwnCall,
-    pub(crate) options: Options,
-}
 
 /// Parameters and headers of a request. The default adds none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,13 +122,6 @@ pub(crate) enum Malformed {
     Idle,
 }
 
-/// A response with its details.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Reply {
-    pub(crate) base: OwnReply,
-    pub(crate) details: Details,
-}
-
 /// Further headers of a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -165,15 +145,7 @@ pub(crate) struct Details {
     pub(crate) others: Option<BTreeMap<String, String>>,
 }
 
-impl Call {
-    /// A request without options, conditions and pauses.
-    pub(crate) fn of(action: Action) -> Self {
-        Self {
-            base: OwnCall::of(action),
-            options: Options::default(),
-        }
-    }
-
+impl OwnCall {
     /// The same for an operation.
     pub(crate) fn of_operation(operation: Operation) -> Self {
         let mut call = Self::of(match operation {
@@ -208,89 +180,24 @@ impl Call {
         call.options.idle_s = self.options.idle_s;
         Some(call)
     }
-
-    /// The form in a history.
-    pub(crate) fn pack(self) -> OwnCall {
-        let Self { mut base, options } = self;
-        pack(&options, &mut base.if_none_match);
-        base
-    }
-
-    pub(crate) fn unpack(call: &OwnCall) -> Self {
-        let mut base = call.clone();
-        let options = unpack(&mut base.if_none_match);
-        Self { base, options }
-    }
-}
-
-impl Reply {
-    /// The form in a history.
-    pub(crate) fn pack(self) -> OwnReply {
-        let Self { mut base, details } = self;
-        pack(&details, &mut base.etag);
-        base
-    }
-
-    pub(crate) fn unpack(reply: &OwnReply) -> Self {
-        let mut base = reply.clone();
-        let details = unpack(&mut base.etag);
-        Self { base, details }
-    }
-}
-
-fn pack<T: Serialize + Default + PartialEq>(extension: &T, field: &mut Option<String>) {
-    if *extension != T::default() {
-        *field = Some(serde_json::to_string(&(extension, &field)).expect("an extension has a JSON form"));
-    }
-}
-
-fn unpack<T: DeserializeOwned + Default>(field: &mut Option<String>) -> T {
-    let packed = field.as_deref().and_then(|text| serde_json::from_str(text).ok());
-    packed.map_or_else(T::default, |(extension, value)| {
-        *field = value;
-        extension
-    })
-}
-
-impl Deref for Call {
-    type Target = OwnCall;
-
-    fn deref(&self) -> &OwnCall {
-        &self.base
-    }
-}
-
-impl DerefMut for Call {
-    fn deref_mut(&mut self) -> &mut OwnCall {
-        &mut self.base
-    }
-}
-
-impl Deref for Reply {
-    type Target = OwnReply;
-
-    fn deref(&self) -> &OwnReply {
-        &self.base
-    }
 }
 
 impl fmt::Display for OwnCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Call { base, options } = Call::unpack(self);
-        match options.operation {
-            None => base.action.describe(f)?,
+        match self.options.operation {
+            None => self.action.describe(f)?,
             Some(Operation::Bootstrap) => f.write_str("bootstrap")?,
             Some(Operation::DeleteSnapshot { at }) => write!(f, "delete snapshot at {at}")?,
             Some(Operation::SetRetention { age_s, bytes }) => {
                 write!(f, "change retention: age {age_s:?}, bytes {bytes:?}")?;
             }
         }
-        for (name, condition) in [("if-match", &base.if_match), ("if-none-match", &base.if_none_match)] {
+        for (name, condition) in [("if-match", &self.if_match), ("if-none-match", &self.if_none_match)] {
             if let Some(condition) = condition {
                 write!(f, " {name} {condition}")?;
             }
         }
-        options.fmt(f)
+        self.options.fmt(f)
     }
 }
 
@@ -306,15 +213,14 @@ impl fmt::Display for Options {
 
 impl fmt::Display for OwnReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let details: Details = unpack(&mut self.etag.clone());
         write!(f, "{} {}", self.status, self.code)?;
         if let Some(next) = self.next {
             write!(f, " next offset {next}")?;
         }
         for (name, value) in [
-            ("offset", details.offset),
+            ("offset", self.details.offset),
             ("earliest offset", self.earliest),
-            ("incarnation", details.token),
+            ("incarnation", self.details.token),
         ] {
             if let Some(value) = value {
                 write!(f, ", {name} {value}")?;
@@ -333,26 +239,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packing_preserves_entity_tags_and_leaves_plain_requests_unchanged() {
-        for etag in [None, Some("*"), Some("\"1:0:2\""), Some("W/\"[1]\"")] {
-            let mut call = Call::of(Action::Head);
-            call.if_none_match = etag.map(str::to_owned);
-            assert_eq!(call.clone().pack(), call.base);
-            assert_eq!(Call::unpack(&call.base), call);
-            call.options.since_ms = Some(7);
-            assert_eq!(Call::unpack(&call.clone().pack()), call);
-
-            let mut reply = Reply::default();
-            reply.base.etag = etag.map(str::to_owned);
-            reply.details.token = Some(1 << 52);
-            assert_eq!(Reply::unpack(&reply.clone().pack()), reply);
-        }
-    }
-
-    #[test]
     fn reports_show_the_options() {
-        let mut call = Call::of(Action::Delete);
+        let mut call = OwnCall::of(Action::Delete);
         (call.if_none_match, call.options.incarnation) = (Some("*".into()), Some(5));
-        assert_eq!(call.pack().to_string(), "delete if-none-match * incarnation 5");
+        assert_eq!(call.to_string(), "delete if-none-match * incarnation 5");
     }
 }

@@ -25,8 +25,6 @@ pub use own::{Action, NewStream, OwnCall, OwnReply, Source, Write};
 pub use recorder::Recorder;
 pub use stream_history::StreamHistory;
 
-deprecated_names!(history);
-
 /// The calls of all clients in a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct History {
@@ -36,7 +34,7 @@ pub struct History {
     /// The position in the order at which the recovery phase began: all faults were healed, and every later call must be answered.
     pub calm_from: Option<u64>,
     /// Number of faults injected; `None` if unknown.
-    pub blows: Option<u64>,
+    pub faults: Option<u64>,
     /// The largest error of the servers' clocks, in milliseconds; `None`: unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_error_ms: Option<u64>,

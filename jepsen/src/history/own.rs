@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::extensions::{Details, Options};
 use super::{Live, Policy, Producer};
 
 /// A request to a stream of its only user.
@@ -17,13 +18,14 @@ pub struct OwnCall {
     /// `If-Match`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_match: Option<String>,
-    /// `If-None-Match`. In the requests of [model clients](crate::workload::model_clients()), an opaque value that begins with `[` also
-    /// holds further options.
+    /// `If-None-Match`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub if_none_match: Option<String>,
     /// How long the request pauses in the middle of its body.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub pause: Duration,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) options: Options,
 }
 
 /// What a stream's only user asks.
@@ -126,8 +128,7 @@ pub struct OwnReply {
     pub closed: bool,
     /// `Stream-Up-To-Date`.
     pub up_to_date: bool,
-    /// `ETag`; of a compressed response without its mark as weak. In the responses to model clients, an opaque value that begins with `[`
-    /// also holds further headers.
+    /// `ETag`; of a compressed response without its mark as weak.
     pub etag: Option<String>,
     /// `Content-Type`.
     pub content_type: Option<String>,
@@ -152,6 +153,12 @@ pub struct OwnReply {
     pub events: Vec<Vec<u8>>,
     /// `Stream-SSE-Data-Encoding`.
     pub base64: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) details: Details,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl OwnCall {
@@ -163,6 +170,7 @@ impl OwnCall {
             if_match: None,
             if_none_match: None,
             pause: Duration::ZERO,
+            options: Options::default(),
         }
     }
 

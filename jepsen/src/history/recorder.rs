@@ -144,7 +144,7 @@ impl Recorder {
 
     /// Sets the number of faults injected.
     pub fn faults_injected(&self, count: u64) {
-        self.log().history.blows = Some(count);
+        self.log().history.faults = Some(count);
     }
 
     /// The history so far.

@@ -27,8 +27,6 @@ mod tests;
 use read_evidence::ReadEvidence;
 use search::{Found, Search};
 
-deprecated_names!(linear);
-
 /// See the [module](self).
 pub const PROPERTY: Property = Property::new("linearizability", linearizable);
 
@@ -80,7 +78,7 @@ pub fn linearizable(history: &History) -> Verdict {
         for stream in streams {
             match check_history(&stream, history.offsets_are_bytes, Budget { steps, ..most }) {
                 Verdict::Holds => {}
-                broken @ Verdict::Broken { .. } => return broken,
+                broken @ Verdict::Violated { .. } => return broken,
                 Verdict::Unknown { .. } if round == 0 => hard.push(stream),
                 unknown @ Verdict::Unknown { .. } => undecided = unknown,
             }

@@ -319,7 +319,7 @@ impl<'a> Search<'a> {
             state.describe(),
         );
         let operations: BTreeSet<u32> = last.iter().map(event).chain(stuck).collect();
-        PROPERTY.broken(because, Vec::from_iter(operations))
+        PROPERTY.violated(because, Vec::from_iter(operations))
     }
 }
 

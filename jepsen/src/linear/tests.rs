@@ -63,7 +63,7 @@ fn an_answered_offset_shows_which_unconfirmed_write_lies_before_it() {
 #[test]
 fn a_length_that_no_choice_of_writes_gives_is_refuted_at_once() {
     let verdict = check_within(&hard(20, false), |it| it.steps = 1000);
-    assert!(matches!(verdict, Verdict::Broken { .. }), "{verdict:?}");
+    assert!(matches!(verdict, Verdict::Violated { .. }), "{verdict:?}");
 }
 
 #[test]
@@ -252,6 +252,6 @@ fn a_search_that_takes_too_many_steps_or_too_much_memory_is_undecided() {
 #[test]
 fn an_undecided_stream_does_not_hide_a_violation_on_another() {
     let verdict = check(&hard(10, true).on("log-3").create().stored(1).reads(&[]).history());
-    let is_found = matches!(&verdict, Verdict::Broken { because, .. } if because.starts_with("log-3"));
+    let is_found = matches!(&verdict, Verdict::Violated { because, .. } if because.starts_with("log-3"));
     assert!(is_found, "{verdict:?}");
 }

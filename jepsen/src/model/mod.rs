@@ -13,8 +13,6 @@ mod translation;
 
 pub use translation::Calls;
 
-deprecated_names!(model);
-
 /// The state of a stream. Equal states behave alike for ever.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamState {

@@ -31,7 +31,7 @@ pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
 const REFUSES_TO_START: i32 = 2;
 
 /// A node must not end by itself, unless its disk is full when it starts.
-pub(super) const NODES_KEEP_RUNNING: &str = "nodes-keep-running";
+pub(super) const NODES_KEEP_RUNNING: &str = "no-unexpected-exit";
 
 /// Shorter than many faults, so that self-repair meets nodes that return.
 const REPAIR_AFTER: &str = "5s";

@@ -25,7 +25,7 @@ use super::receiver::Receiver;
 use super::record::Record;
 
 /// After all faults were healed, every node must serve again.
-pub(super) const CLUSTER_RECOVERS: &str = "cluster-recovers";
+pub(super) const CLUSTER_RECOVERS: &str = "cluster-recovery";
 
 /// How long clients continue after the faults. In this phase every call must be answered.
 const RECOVERY: Duration = Duration::from_secs(8);
@@ -101,7 +101,7 @@ pub(super) async fn new_cluster(options: &Options, seed: u64, folder: &Path) -> 
     record.all_ended(cluster.now_ns());
     history.clocks = record.clocks();
     if !faults.is_empty() {
-        history.blows = Some(record.marks.len() as u64);
+        history.faults = Some(record.marks.len() as u64);
     }
     let mut properties = vec![NODES_KEEP_RUNNING, CLUSTER_RECOVERS];
     properties.extend(faults.contains(&Fault::OldDisk).then_some(OLD_DISK_IS_REFUSED));

@@ -19,7 +19,7 @@ use super::placement::{PLACEMENT_CONVERGENCE, Placement};
 use super::probe;
 
 /// A node with an older copy of its data directory must refuse to serve.
-pub(super) const OLD_DISK_IS_REFUSED: &str = "old-disk-is-refused";
+pub(super) const OLD_DISK_IS_REFUSED: &str = "stale-disk-rejection";
 
 /// While one zone is lost and nothing else has failed, the other zones must serve every group.
 pub(super) const ZONE_LOSS_TOLERANCE: &str = "zone-loss-tolerance";

@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use jepsen::checker::PROPERTIES;
 use jepsen::history::History;
-use jepsen::names::{Aliases, PROPERTY_NAMES};
 use jepsen::report::{RunInfo, to_text_with};
 use jepsen::subscriptions;
 use jepsen::timeline::Timeline;
@@ -17,16 +16,7 @@ use jepsen::verdict::{CheckResult, Verdict, check};
 use super::clients::Clients;
 use super::cluster::NODES_KEEP_RUNNING;
 use super::command::named;
-use super::course::CLUSTER_RECOVERS;
-use super::nemesis::OLD_DISK_IS_REFUSED;
 use super::record::Record;
-
-/// The names that reports show.
-const NAMES: Aliases = PROPERTY_NAMES.extended(&[
-    ("cluster-recovery", CLUSTER_RECOVERS),
-    ("no-unexpected-exit", NODES_KEEP_RUNNING),
-    ("stale-disk-rejection", OLD_DISK_IS_REFUSED),
-]);
 
 /// Without wakes of both types, the properties of subscriptions would hold vacuously.
 const SUBSCRIPTION_ACTIVITY: &str = "subscription-activity";
@@ -72,13 +62,13 @@ impl Outcome {
         }
         let faults = self.record.marks.iter();
         let info = RunInfo {
-            blows: faults
+            faults: faults
                 .map(|mark| (mark.at_ns as f64 / 1e9, mark.words.clone()))
                 .collect(),
             again: self.again.clone(),
             ..RunInfo::default()
         };
-        print!("{}", to_text_with(&self.history, &results, &info, NAMES));
+        print!("{}", to_text(&self.history, &results, &info));
 
         let holds = results.iter().all(|result| result.verdict.passes());
         let mut pages: Vec<PathBuf> = page.map(Into::into).into_iter().collect();
@@ -100,7 +90,7 @@ impl Outcome {
             timeline.bars = std::mem::take(&mut self.record.bars);
             timeline.marks = std::mem::take(&mut self.record.marks);
             timeline.clients = std::mem::take(&mut self.clients);
-            write(&path, &timeline.render_with(&self.history, &results, NAMES))?;
+            write(&path, &timeline.render(&self.history, &results))?;
             println!("  report  {}", path.display());
         }
         Ok(holds)
@@ -109,12 +99,12 @@ impl Outcome {
 
 fn subscription_activity(history: &subscriptions::History) -> CheckResult {
     let verdict = match (history.deliveries(), history.claims()) {
-        (0, _) => Verdict::broken(SUBSCRIPTION_ACTIVITY, "no webhook was delivered", []),
-        (_, 0) => Verdict::broken(SUBSCRIPTION_ACTIVITY, "no claim succeeded", []),
+        (0, _) => Verdict::violated(SUBSCRIPTION_ACTIVITY, "no webhook was delivered", []),
+        (_, 0) => Verdict::violated(SUBSCRIPTION_ACTIVITY, "no claim succeeded", []),
         _ => Verdict::Holds,
     };
     CheckResult {
-        law: SUBSCRIPTION_ACTIVITY.into(),
+        property: SUBSCRIPTION_ACTIVITY.into(),
         verdict,
     }
 }

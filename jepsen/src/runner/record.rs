@@ -84,17 +84,20 @@ impl Record {
     /// A node did something that no fault explains.
     pub(super) fn violated(&mut self, property: &str, because: String) {
         self.violations.push(CheckResult {
-            law: property.into(),
-            verdict: Verdict::broken(property, because, []),
+            property: property.into(),
+            verdict: Verdict::violated(property, because, []),
         });
     }
 
     /// The results of these properties, which concern nodes and not calls: each that was violated with its first violation.
     pub(super) fn results(&self, properties: &[&str]) -> Vec<CheckResult> {
         let result = |property: &&str| {
-            let first = self.violations.iter().find(|violation| violation.law == **property);
+            let first = self
+                .violations
+                .iter()
+                .find(|violation| violation.property == **property);
             first.cloned().unwrap_or(CheckResult {
-                law: (*property).into(),
+                property: (*property).into(),
                 verdict: Verdict::Holds,
             })
         };

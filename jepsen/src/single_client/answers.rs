@@ -8,8 +8,9 @@ use super::identity::{MISMATCH, incarnation_mismatch};
 use super::stream::{Appended, Stream};
 use super::{Exchange, Kind, Mismatch, Moment, World, has_json_suffix, headers, validation};
 use crate::client::BEGINNING;
-use crate::history::extensions::{Call, Limit, Operation, Reply};
+use crate::history::extensions::{Limit, Operation};
 use crate::history::{Action, NewStream, Policy, Producer, Source, Write};
+use crate::history::{OwnCall, OwnReply};
 
 const TYPE_MISMATCH: &str = "content_type_mismatch";
 
@@ -35,7 +36,7 @@ fn sequence_gap(expected: u64, received: u64) -> Expected {
 }
 
 /// The close reason that a request stores.
-fn close_reason(call: &Call) -> Option<String> {
+fn close_reason(call: &OwnCall) -> Option<String> {
     call.options.close_reason.clone().filter(|reason| reason != "complete")
 }
 
@@ -412,7 +413,7 @@ impl World {
     }
 
     /// Lets happen what only time decides, if the answer says that it has, and it may have.
-    fn pass_time(&mut self, name: &Arc<str>, call: &Call, reply: &Reply, moment: &Moment<'_>) {
+    fn pass_time(&mut self, name: &Arc<str>, call: &OwnCall, reply: &OwnReply, moment: &Moment<'_>) {
         let refused_source = match &call.action {
             Action::Create(new) if reply.code == "fork_source_changed" || SOURCE_ERRORS.contains(&&*reply.code) => {
                 new.source.as_ref().map(|source| &source.stream)

@@ -5,8 +5,9 @@ use super::expected::Expected;
 use super::stream::Stream;
 use super::{Exchange, Mismatch, source};
 use crate::client::BEGINNING;
-use crate::history::extensions::{Call, Operation, Reply, SNAPSHOT};
+use crate::history::extensions::{Operation, SNAPSHOT};
 use crate::history::{Action, Live};
+use crate::history::{OwnCall, OwnReply};
 
 /// What a successful response is about.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,7 +28,7 @@ enum Subject {
 }
 
 impl Subject {
-    fn of(call: &Call, stream: &Stream) -> Option<Self> {
+    fn of(call: &OwnCall, stream: &Stream) -> Option<Self> {
         Some(match (call.options.operation, &call.action) {
             (Some(Operation::SetRetention { .. }), _) => Self::Patch,
             (Some(Operation::Bootstrap), _) => Self::Bootstrap,
@@ -99,8 +100,8 @@ pub(super) fn objection(stream: Option<&Stream>, expected: &Expected, exchange: 
     wrong_header(stream, subject, call, reply).map(Mismatch::WrongHeader)
 }
 
-/// Checks the headers that have a field in [`Reply`]. `subject` is `None` for an error.
-fn wrong_header(stream: &Stream, subject: Option<Subject>, call: &Call, reply: &Reply) -> Option<&'static str> {
+/// Checks the headers that have a field in [`OwnReply`]. `subject` is `None` for an error.
+fn wrong_header(stream: &Stream, subject: Option<Subject>, call: &OwnCall, reply: &OwnReply) -> Option<&'static str> {
     use Subject::{Bootstrap, Create, Events, Fetch, Head, Publish, Read, Snapshot, Trim};
     let is = |subjects: &[Subject]| subject.is_some_and(|subject| subjects.contains(&subject));
     let (from, live) = match &call.action {

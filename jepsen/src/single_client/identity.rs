@@ -9,7 +9,8 @@ use super::expected::{Expected, first};
 use super::stream::Stream;
 use super::{Exchange, Mismatch, World, source};
 use crate::history::Action;
-use crate::history::extensions::{Call, Operation, Reply, Support};
+use crate::history::extensions::{Operation, Support};
+use crate::history::{OwnCall, OwnReply};
 
 pub(super) const MISMATCH: &str = "incarnation_mismatch";
 
@@ -34,7 +35,7 @@ impl Stream {
 }
 
 /// The highest offset in a request.
-fn highest_offset(call: &Call) -> u64 {
+fn highest_offset(call: &OwnCall) -> u64 {
     let own = match (call.options.operation, &call.action) {
         (Some(Operation::DeleteSnapshot { at }), _) => Some(at),
         (_, Action::Publish { at, .. } | Action::Fetch { at } | Action::Trim { at }) => Some(*at),
@@ -48,7 +49,7 @@ fn highest_offset(call: &Call) -> u64 {
 impl World {
     /// Whether the offsets of a request are of another stream than this one. A fork accepts those of its sources, as far as it has
     /// their data.
-    pub(super) fn rejects_offsets(&self, name: &str, call: &Call) -> bool {
+    pub(super) fn rejects_offsets(&self, name: &str, call: &OwnCall) -> bool {
         let (mut stream, offset) = (self.streams.get(name), highest_offset(call));
         while let Some(fork) = stream.filter(|stream| stream.rejects(call.options.qualifier)) {
             let Some((source, _)) = fork.base.as_ref().filter(|_| offset <= fork.inherited) else {
@@ -103,7 +104,7 @@ impl World {
 /// Whether a response about an existing stream must have its token: if it succeeds or has an offset, or rejects another token. A forwarded
 /// write has none until its node knows that the upgrade is finished.
 fn requires_token(
-    reply: &Reply,
+    reply: &OwnReply,
     Exchange {
         name,
         call,

@@ -7,7 +7,7 @@ use super::stream::Stream;
 use super::{Mismatch, STABLE_NS, Span};
 use crate::client::BEGINNING;
 use crate::history::Action;
-use crate::history::extensions::{Call, Reply};
+use crate::history::{OwnCall, OwnReply};
 
 /// What an entity tag stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,8 +79,8 @@ impl Knowledge {
     pub(super) fn learn(
         &mut self,
         name: &Arc<str>,
-        call: &Call,
-        reply: &Reply,
+        call: &OwnCall,
+        reply: &OwnReply,
         streams: &[&Stream],
         span: Span,
     ) -> Result<(), Mismatch> {
@@ -105,7 +105,13 @@ impl Knowledge {
         self.learn_tag(name, call, reply, streams)
     }
 
-    fn learn_tag(&mut self, name: &Arc<str>, call: &Call, reply: &Reply, streams: &[&Stream]) -> Result<(), Mismatch> {
+    fn learn_tag(
+        &mut self,
+        name: &Arc<str>,
+        call: &OwnCall,
+        reply: &OwnReply,
+        streams: &[&Stream],
+    ) -> Result<(), Mismatch> {
         let (Some(etag), Some(next), [_, ..]) = (&reply.etag, reply.next, streams) else {
             return Ok(());
         };

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::exemption::Exemption;
-use crate::history::extensions::{Call, Reply, Support};
+use crate::history::extensions::Support;
 use crate::history::{Action, Answer, Ending, Event, History, NewStream, OwnCall, OwnReply, Refusal};
 
 mod answers;
@@ -96,9 +96,9 @@ impl<'a> Moment<'a> {
 #[derive(Clone, Copy)]
 struct Exchange<'a> {
     name: &'a Arc<str>,
-    call: &'a Call,
+    call: &'a OwnCall,
     /// `None` for an indeterminate write.
-    reply: Option<&'a Reply>,
+    reply: Option<&'a OwnReply>,
     known: &'a Knowledge,
     moment: &'a Moment<'a>,
 }
@@ -139,7 +139,7 @@ pub(crate) fn may_lose_data(request: &Event, history: &History) -> bool {
 #[derive(Debug)]
 struct Pending {
     name: Arc<str>,
-    call: Call,
+    call: OwnCall,
     event: u32,
     began_ns: u64,
 }
@@ -256,7 +256,6 @@ impl Worlds {
         ending: &Ending,
         moment: &Moment<'_>,
     ) -> Result<Option<Exemption>, Mismatch> {
-        let call = &Call::unpack(call);
         if !matches!(ending, Ending::Done(_)) || call.options.incarnation.is_some() {
             self.may_have_forked(call);
         }
@@ -264,7 +263,7 @@ impl Worlds {
         match ending {
             _ if self.is_inconclusive => Ok(None),
             Ending::Done(Answer::Own(reply)) => {
-                let exemption = self.answered(name, call, &Reply::unpack(reply), moment)?;
+                let exemption = self.answered(name, call, reply, moment)?;
                 self.check_expiry(name, call, reply, used, moment)?;
                 Ok(exemption)
             }
@@ -282,7 +281,7 @@ impl Worlds {
     }
 
     /// Records indeterminate writes.
-    fn may_take_effect(&mut self, name: &Arc<str>, calls: impl IntoIterator<Item = Call>, moment: &Moment<'_>) {
+    fn may_take_effect(&mut self, name: &Arc<str>, calls: impl IntoIterator<Item = OwnCall>, moment: &Moment<'_>) {
         for call in calls {
             let pending = Arc::new(Pending {
                 name: name.clone(),
@@ -417,8 +416,8 @@ impl Worlds {
     fn answered(
         &mut self,
         name: &Arc<str>,
-        call: &Call,
-        reply: &Reply,
+        call: &OwnCall,
+        reply: &OwnReply,
         moment: &Moment<'_>,
     ) -> Result<Option<Exemption>, Mismatch> {
         let before = std::mem::take(&mut self.possible);
@@ -477,7 +476,7 @@ fn keep(worlds: &mut Vec<World>, world: World) {
 }
 
 /// The PUT that a valid append may run first.
-fn implied_create(call: &Call) -> Option<Call> {
+fn implied_create(call: &OwnCall) -> Option<OwnCall> {
     call.implied_create().filter(|_| validation::rejection(call).is_none())
 }
 

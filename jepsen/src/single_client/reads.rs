@@ -4,7 +4,7 @@ use super::expected::{Expected, differs, first};
 use super::stream::Stream;
 use super::{Exchange, Kind, Mismatch, Moment, Times};
 use crate::client::BEGINNING;
-use crate::history::extensions::{Reply, SNAPSHOT, Support};
+use crate::history::extensions::{SNAPSHOT, Support};
 use crate::history::{Live, OwnCall, OwnReply};
 
 /// The bytes of the longest character: a response has at least one.
@@ -16,7 +16,7 @@ type Options = (Option<u64>, Option<Live>);
 /// A response to a read, and the range that it may have.
 #[derive(Clone, Copy)]
 struct Page<'a> {
-    reply: &'a Reply,
+    reply: &'a OwnReply,
     start: u64,
     next: u64,
     /// The tail, or `before`.

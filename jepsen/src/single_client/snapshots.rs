@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::expected::{Expected, differs, first, precondition_failed};
 use super::stream::Stream;
 use super::{Exchange, Kind, Mismatch};
+use crate::history::OwnReply;
 use crate::history::Policy;
-use crate::history::extensions::Reply;
 
 /// The content type of a snapshot that is published without one, and of the empty part that replaces a missing snapshot.
 const BLOB_TYPE: &str = "application/octet-stream";
@@ -47,7 +47,7 @@ impl Stream {
         refused(204, "")
     }
 
-    pub(super) fn fetch(&self, at: u64, reply: Option<&Reply>) -> Expected {
+    pub(super) fn fetch(&self, at: u64, reply: Option<&OwnReply>) -> Expected {
         match &self.snapshot {
             Some((newest, blob)) if *newest == at => {
                 let is_same = reply.is_none_or(|reply| reply.body == **blob);
@@ -58,7 +58,7 @@ impl Stream {
         }
     }
 
-    pub(super) fn trim(&mut self, at: u64, reply: Option<&Reply>) -> Expected {
+    pub(super) fn trim(&mut self, at: u64, reply: Option<&OwnReply>) -> Expected {
         let is_covered = self.snapshot.as_ref().is_some_and(|(newest, _)| at <= *newest);
         match (self.splits_a_message(at), is_covered) {
             (true, true) => return Expected::refused(400, "bad_offset"),
@@ -82,12 +82,12 @@ impl Stream {
 
     /// The rejection after retention has deleted the snapshot. It can be optional, because a cluster records only
     /// the snapshots that are published with log format 10, and the source of a fork may publish one at any time.
-    fn lost_snapshot(&self, reply: &Reply) -> Option<Expected> {
+    fn lost_snapshot(&self, reply: &OwnReply) -> Option<Expected> {
         self.lost_beginning(reply).filter(|_| self.snapshot.is_none())
     }
 
     /// The rejection of a read from the beginning, which would omit what a snapshot has replaced.
-    pub(super) fn lost_beginning(&self, reply: &Reply) -> Option<Expected> {
+    pub(super) fn lost_beginning(&self, reply: &OwnReply) -> Option<Expected> {
         let may_be_trimmed =
             self.earliest > 0 || self.may_begin_at.iter().any(|at| *at > 0) || self.keeps != Policy::default();
         let may_be_incomplete = self.had_snapshot || (self.base.is_some() && may_be_trimmed);
@@ -99,7 +99,7 @@ impl Stream {
     }
 
     /// The response to `offset=snapshot`; `None` if it reads from the beginning.
-    pub(super) fn read_snapshot(&self, reply: &Reply) -> Option<Expected> {
+    pub(super) fn read_snapshot(&self, reply: &OwnReply) -> Option<Expected> {
         let Some((at, blob)) = &self.snapshot else {
             return self.lost_snapshot(reply);
         };

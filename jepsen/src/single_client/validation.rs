@@ -2,14 +2,15 @@
 
 use super::expected::Expected;
 use super::{Kind, has_json_suffix};
-use crate::history::extensions::{Call, Limit, Malformed, Operation, SNAPSHOT};
+use crate::history::OwnCall;
+use crate::history::extensions::{Limit, Malformed, Operation, SNAPSHOT};
 use crate::history::{Action, Write};
 
 /// The largest `tail`.
 pub(crate) const TAIL_MAX: u64 = 100_000;
 
 /// The response to an invalid request. If a request has several mistakes, they have one code, or a header precedes the body.
-pub(super) fn rejection(call: &Call) -> Option<Expected> {
+pub(super) fn rejection(call: &OwnCall) -> Option<Expected> {
     let code = error_code(call)?;
     // The response to HEAD has no body.
     Some(Expected::refused(
@@ -18,7 +19,7 @@ pub(super) fn rejection(call: &Call) -> Option<Expected> {
     ))
 }
 
-fn error_code(call: &Call) -> Option<&'static str> {
+fn error_code(call: &OwnCall) -> Option<&'static str> {
     let options = &call.options;
     if let Some(malformed) = options.malformed {
         return Some(match malformed {
@@ -67,7 +68,7 @@ fn error_code(call: &Call) -> Option<&'static str> {
 }
 
 /// Whether a PUT or POST has a header without another that it requires, or with one that it excludes.
-fn has_conflict(call: &Call, write: &Write, may_create: bool) -> bool {
+fn has_conflict(call: &OwnCall, write: &Write, may_create: bool) -> bool {
     let options = &call.options;
     let is_bare = !may_create && !write.close && write.sent.is_empty();
     let is_unconditional = write.producer.is_none() && write.seq.is_none() && call.if_match.is_none();

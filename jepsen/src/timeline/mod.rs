@@ -20,11 +20,8 @@ use serde::Serialize;
 use crate::exercised::is_exercised;
 use crate::history::{Ending, Event, History};
 use crate::linear::{Explanation, explanations};
-use crate::names::{Aliases, PROPERTY_NAMES};
 use crate::report::describe;
-use crate::verdict::{CheckResult, NamedResult};
-
-deprecated_names!(timeline);
+use crate::verdict::CheckResult;
 
 /// The page, with a placeholder for the data.
 const PAGE: &str = include_str!("page.html");
@@ -119,7 +116,7 @@ struct Data<'a> {
     timeline: &'a Timeline,
     end_ns: u64,
     recovery_ns: Option<u64>,
-    results: Vec<NamedResult<'a>>,
+    results: &'a [CheckResult],
     not_exercised: Vec<&'a str>,
     streams: BTreeSet<&'a str>,
     calls: Vec<CallBar>,
@@ -142,15 +139,6 @@ impl Timeline {
     /// Never: all data has a JSON form.
     #[must_use]
     pub fn render(&self, history: &History, results: &[CheckResult]) -> String {
-        self.render_with(history, results, PROPERTY_NAMES)
-    }
-
-    /// [`Timeline::render`] with the names of the caller's own properties.
-    ///
-    /// # Panics
-    /// Never: all data has a JSON form.
-    #[must_use]
-    pub fn render_with(&self, history: &History, results: &[CheckResult], names: Aliases) -> String {
         let end_ns = |event: &Event| event.returned.unwrap_or(event.invoked).ns;
         let ends = self
             .bars
@@ -161,12 +149,12 @@ impl Timeline {
             let calls = history.all_events().filter(|event| event.invoked.order >= order);
             calls.map(|event| event.invoked.ns).min()
         });
-        let properties = results.iter().map(|result| names.original(&result.law));
+        let properties = results.iter().map(|result| result.property.as_str());
         let data = Data {
             timeline: self,
             end_ns: ends.max().unwrap_or(1),
             recovery_ns: recovery,
-            results: results.iter().map(|result| result.named(names)).collect(),
+            results,
             not_exercised: properties.filter(|property| !is_exercised(property, history)).collect(),
             streams: history.all_events().map(|event| &*event.stream).collect(),
             calls: calls(history),

@@ -9,7 +9,7 @@ use super::Workload;
 
 /// Defines [`WorkloadKind`] with the name and the description of each kind, and a function that makes a [`Workload`] of it.
 macro_rules! workloads {
-    ($($kind:ident $function:ident $name:literal $(was $original:literal)?: $description:literal,)*) => {
+    ($($kind:ident $function:ident $name:literal: $description:literal,)*) => {
         /// What a client does.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(into = "&str", try_from = "String")]
@@ -24,15 +24,7 @@ macro_rules! workloads {
             /// All kinds.
             pub const ALL: [Self; [$($name),*].len()] = [$(Self::$kind),*];
 
-            /// The original name, which never changes and is written to JSON. `Display` writes the current one; both are parsed.
-            #[must_use]
-            pub fn name(self) -> &'static str {
-                match self {
-                    $(Self::$kind => [$($original,)? $name][0],)*
-                }
-            }
-
-            fn current_name(self) -> &'static str {
+            fn name(self) -> &'static str {
                 match self {
                     $(Self::$kind => $name,)*
                 }
@@ -67,7 +59,7 @@ pub struct UnknownKind {
 
 impl fmt::Display for WorkloadKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.current_name())
+        f.pad(self.name())
     }
 }
 
@@ -75,8 +67,7 @@ impl FromStr for WorkloadKind {
     type Err = UnknownKind;
 
     fn from_str(name: &str) -> Result<Self, UnknownKind> {
-        let is_named = |kind: &Self| [kind.current_name(), kind.name()].contains(&name);
-        let kind = Self::ALL.into_iter().find(is_named);
+        let kind = Self::ALL.into_iter().find(|kind| kind.name() == name);
         kind.ok_or_else(|| UnknownKind { name: name.into() })
     }
 }
@@ -107,25 +98,25 @@ fn usual(kind: WorkloadKind, clients: u32) -> Workload {
 workloads! {
     Appenders appenders "appenders": "append to shared streams",
     Producers producers "producers": "append as idempotent producers, and retry unacknowledged appends",
-    FencedProducers fenced_producers "fenced-producers" was "zombies": "share a producer id, and fence each other",
+    FencedProducers fenced_producers "fenced-producers": "share a producer id, and fence each other",
     Readers readers "readers": "read to the tail, from the start or from their last offset",
     LocalReaders local_readers "local-readers": "read with `consistency=local`",
-    Heads heads "head-readers" was "heads": "get the tail offset with HEAD",
+    Heads heads "head-readers": "get the tail offset with HEAD",
     Closers closers "closers": "race to append to a stream and to close it",
-    Conditional conditional "conditional-appenders" was "conditional": "append with `If-Match`",
-    Sequenced sequenced "sequenced-appenders" was "sequenced": "append with an increasing `Stream-Seq`",
+    Conditional conditional "conditional-appenders": "append with `If-Match`",
+    Sequenced sequenced "sequenced-appenders": "append with an increasing `Stream-Seq`",
     Recreators recreators "recreators": "repeatedly create, use and delete the same streams",
     Tailers tailers "tailers": "follow the tail with long-polls and server-sent events",
-    ExpiringStreams expiring_streams "expiry-clients" was "mortals": "use streams with a TTL or an expiry time",
-    BucketChurn bucket_churn "bucket-clients" was "bucketeers": "create, fill, list and delete buckets",
+    ExpiringStreams expiring_streams "expiry-clients": "use streams with a TTL or an expiry time",
+    BucketChurn bucket_churn "bucket-clients": "create, fill, list and delete buckets",
     Snapshotters snapshotters "snapshotters": "publish snapshots, and bootstrap from them",
-    RecreatingSnapshotters recreating_snapshotters "recreating-snapshotters" was "mortal-snapshotters":
+    RecreatingSnapshotters recreating_snapshotters "recreating-snapshotters":
         "publish snapshots of streams that are deleted and recreated",
-    Retention retention "retention-clients" was "keepers": "use streams with a retention policy",
+    Retention retention "retention-clients": "use streams with a retention policy",
     Forkers forkers "forkers": "fork streams and their forks",
     PipelinedProducers pipelined_producers "pipelined-producers":
         "append as idempotent producers, with several appends in flight",
-    ModelClients model_clients "model-clients" was "sole-users":
+    ModelClients model_clients "model-clients":
         "send random requests to private streams, for the single-client model",
     DeadlineClients deadline_clients "deadline-clients":
         "send requests just before and just after a private stream or its data expires",
@@ -136,15 +127,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_names_are_parsed_and_json_keeps_the_original() {
+    fn names_are_parsed() {
         for kind in WorkloadKind::ALL {
-            for name in [kind.to_string(), kind.name().to_owned()] {
-                assert_eq!(name.parse(), Ok(kind));
-                assert_eq!(serde_json::from_value::<WorkloadKind>(name.into()).unwrap(), kind);
-            }
+            assert_eq!(kind.to_string().parse(), Ok(kind));
+            assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
         }
-        assert_eq!(WorkloadKind::Retention.to_string(), "retention-clients");
-        assert_eq!(serde_json::to_value(WorkloadKind::Retention).unwrap(), "keepers");
         assert!("bakers".parse::<WorkloadKind>().is_err());
     }
 }

@@ -54,8 +54,6 @@ pub use cues::{Cue, Cues};
 pub use kind::*;
 pub use phases::{create_streams, final_reads};
 
-deprecated_names!(workload);
-
 /// A number of clients of one kind.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Workload {

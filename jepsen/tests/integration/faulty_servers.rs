@@ -73,7 +73,7 @@ fn every_faulty_server_is_found_soon() {
         let property = jepsen::checker::property(name).expect("the property exists");
         let found = (0..20).find(|seed| {
             let history = simulate(*seed, bug, &all_workloads(), Duration::from_secs(20));
-            matches!((property.judge)(&history), Verdict::Broken { .. })
+            matches!((property.judge)(&history), Verdict::Violated { .. })
         });
         assert!(found.is_some(), "{bug:?} by {name}");
     }

@@ -43,7 +43,7 @@ fn agreed(history: &History, what: &str) -> (u32, u32) {
         );
         match (theirs, &ours) {
             (Some(true), Verdict::Holds) => hold += 1,
-            (Some(false), Verdict::Broken { .. }) => broken += 1,
+            (Some(false), Verdict::Violated { .. }) => broken += 1,
             (None, _) => {}
             (theirs, _) => panic!("{what}, {stream}: the independent checker says {theirs:?}, ours {ours:?}"),
         }

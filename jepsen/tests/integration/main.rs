@@ -1,6 +1,5 @@
 //! The integration tests of this crate, in one binary: each further one would be compiled and linked separately.
 
-mod compat;
 mod faulty_servers;
 #[cfg(feature = "slow-tests")]
 mod independent_checkers;

@@ -30,8 +30,6 @@ pub use tcp::{TcpListener, TcpStream};
 pub use time::{Elapsed, Instant, Sleep, Timeout, sleep, sleep_until, timeout, timeout_at};
 pub use tokio_backend::{block_on, block_on_and_shut_down, stand_aside};
 
-former_names!(rt);
-
 /// A random number: seeded by the operating system in production, by the engine in a simulation.
 ///
 /// For libraries that need random numbers of their own, such as election timeouts. Other code draws from a named stream of

@@ -1,7 +1,6 @@
 //! The integration tests of this crate, in one binary: each further one would be compiled and linked separately.
 
 mod calling;
-mod compat;
 mod contract;
 mod rt_in_virtual_time;
 mod rt_on_tokio;

@@ -13,6 +13,3 @@ pub mod admin;
 pub mod control_tasks;
 pub mod operations;
 pub mod recovery;
-
-// Paths of release 0.5.0.
-pub use node_coldstorage::{backup, tiering};

@@ -30,10 +30,6 @@ use serde::{Deserialize, Serialize};
 
 pub use node_membership::cluster::roster::{AdminRequest, MoveReason, OperationState, Role, Turn};
 
-// Former name.
-#[doc(hidden)]
-pub use node_membership::cluster::roster::AdminRequest as Order;
-
 pub use self::duties::DutyReport;
 pub use self::erasure::{Erasure, ErasurePhase, NameList, Remains, RetainingFork};
 pub use node_policy::config::NodeRole;

@@ -35,13 +35,13 @@ fn with_health(faults: &[(u64, &str)], replaced_ms: Option<u64>, change: impl Fn
     health.voters.entry(vec![1, 2, 3]).or_default().push(0..80_000 * MS);
     let restart = faults.iter().find(|(_, fault)| matches!(fault, Fault::Restart(_)));
     for (from_ns, fault) in &faults {
-        let (exit, whom) = match fault {
-            Fault::Stop(whom) => (Exit::Shutdown, whom),
-            Fault::Crash(whom) => (Exit::Crash, whom),
-            Fault::PowerLoss(whom) => (Exit::PowerLoss, whom),
+        let (exit, target) = match fault {
+            Fault::Stop(target) => (Exit::Shutdown, target),
+            Fault::Crash(target) => (Exit::Crash, target),
+            Fault::PowerLoss(target) => (Exit::PowerLoss, target),
             _ => continue,
         };
-        health.downtimes.extend(whom.ids().iter().map(|node| Downtime {
+        health.downtimes.extend(target.ids().iter().map(|node| Downtime {
             node: *node,
             exit,
             from_ns: *from_ns,

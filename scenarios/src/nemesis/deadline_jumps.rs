@@ -36,8 +36,8 @@ impl DeadlineJumps {
 }
 
 fn jump(by_ms: u64) -> Fault {
-    let (whom, by_ms) = (Target::Everyone, by_ms as i64);
-    Fault::ClockJump { whom, by_ms }
+    let (target, by_ms) = (Target::Everyone, by_ms as i64);
+    Fault::ClockJump { target, by_ms }
 }
 
 impl Nemesis for DeadlineJumps {

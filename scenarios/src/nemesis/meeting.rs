@@ -53,19 +53,19 @@ pub(crate) fn any_fault(rng: &mut dyn Rng, node: impl Fn() -> Target) -> Fault {
             to: node(),
         },
         10 | 11 => Fault::SlowLink {
-            whom: node(),
+            target: node(),
             to: None,
             delay: by,
             jitter: by / 2,
         },
         12 => Fault::ResetConnections(node()),
-        13 | 14 => Fault::SlowDisk { whom: node(), by },
-        15 => Fault::SlowIndexFlush { whom: node(), by },
+        13 | 14 => Fault::SlowDisk { target: node(), by },
+        15 => Fault::SlowIndexFlush { target: node(), by },
         16 => Fault::ClockJump {
-            whom: node(),
+            target: node(),
             by_ms: by.as_millis() as i64,
         },
-        _ => Fault::SlowAccept { whom: node(), by },
+        _ => Fault::SlowAccept { target: node(), by },
     }
 }
 

@@ -14,7 +14,6 @@ use rand::{Rng, RngExt};
 use sim::cluster::Cluster;
 use sim::fault::Fault;
 
-mod compat;
 mod deadline_jumps;
 mod fault_cycle;
 mod meeting;
@@ -24,7 +23,6 @@ mod schedule;
 mod sequence;
 mod snapshot_interruptions;
 
-pub use compat::{MeetingFaults, Procedures, RollingRestart, Sequence};
 pub use deadline_jumps::DeadlineJumps;
 pub use fault_cycle::{inject_and_heal, inject_and_heal_after};
 pub(crate) use meeting::{any_fault, log_uniform, meeting_faults};

@@ -53,7 +53,7 @@ impl Cluster {
         let grown = rng.random_range((nodes + 1).max(3).min(machines)..=machines);
         let restored = [1, 3, machines, machines][rng.random_range(0..4)].min(machines);
         let shrink = Fault::Shrink {
-            whom: anyone(),
+            target: anyone(),
             lost: rng.random_bool(0.4),
         };
         let grow = Fault::Grow {
@@ -61,7 +61,7 @@ impl Cluster {
             without_routes: nodes == 1 && rng.random_bool(0.15),
         };
         let replace = Fault::ReplaceNode {
-            whom: anyone(),
+            target: anyone(),
             without_routes: rng.random_bool(0.25),
         };
         let (is_redundant, may_restore) = (nodes >= 3, self.may_roll_back && self.has_backup);

@@ -102,7 +102,7 @@ fn idle_clients_are_left_out_and_the_others_move_up() {
     let parameters = Parameters {
         clients: [
             "2 readers every 1..2ms",
-            "1 heads every 1..2ms",
+            "1 head-readers every 1..2ms",
             "3 appenders every 1..2ms",
         ]
         .map(group)

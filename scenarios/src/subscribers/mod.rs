@@ -145,7 +145,7 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
     results.push(signatures.check(&*transport, state).await);
     // A cluster that has not converged cannot deliver its wakes, and that is reported as its cause.
     results.retain(|result| {
-        let lacks_progress = NEED_PROGRESS.contains(&result.law.as_str()) && !result.verdict.passes();
+        let lacks_progress = NEED_PROGRESS.contains(&result.property.as_str()) && !result.verdict.passes();
         !lacks_progress || context.has_converged() && !context.excuses(Needs::SERVICE)
     });
     context.add_results(results);

@@ -74,7 +74,7 @@ impl Signatures {
                 let signed_ms = field(header, "t=").parse::<u64>().unwrap_or(0).saturating_mul(1000);
                 if let Err(error) = jwks.verify(header, body, signed_ms) {
                     let because = format!("the JWKS of n{id} rejects the signature {header:?}: {error}");
-                    return Err(Verdict::broken(PROPERTY, because, []));
+                    return Err(Verdict::violated(PROPERTY, because, []));
                 }
             }
         }

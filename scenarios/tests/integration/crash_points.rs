@@ -35,8 +35,11 @@ fn a_machine_may_lose_power_in_any_disk_operation() {
                 if starting {
                     t.inject(Fault::Crash(t.at(damaged)));
                 }
-                let whom = t.at(damaged);
-                t.inject(Fault::DieInOperation { whom, after: operation });
+                let target = t.at(damaged);
+                t.inject(Fault::DieInOperation {
+                    target,
+                    after: operation,
+                });
                 if starting {
                     t.inject(Fault::Restart(t.at(damaged)));
                     t.pass_ms(1500).await;
@@ -102,8 +105,11 @@ fn a_machine_may_lose_power_in_any_disk_operation_of_a_snapshot_and_of_a_conflic
                     acked.push(t.stores_long(others, &log, 3 << 10).await);
                 }
                 t.pass_ms(600).await;
-                let whom = t.at(damaged);
-                t.inject(Fault::DieInOperation { whom, after: operation });
+                let target = t.at(damaged);
+                t.inject(Fault::DieInOperation {
+                    target,
+                    after: operation,
+                });
                 let restart = Fault::Restart(t.at(damaged));
                 t.inject(if conflict { Fault::Heal } else { restart });
                 t.pass_ms(2500).await;

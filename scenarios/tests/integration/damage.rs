@@ -44,7 +44,7 @@ fn the_example_of_a_failure_fails() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("canary.toml");
     let canary = Failure::read(&path).expect("it is as the corpus is written");
     let run = run(canary.by_faults().expect("it is in the list"), canary.rng(), None);
-    assert_eq!(run.first_failure().map(|it| &it.law), Some(&canary.violated));
+    assert_eq!(run.first_failure().map(|it| &it.property), Some(&canary.violated));
     let (shrink, report) = ("cargo sim shrink no-faults --seed 7", page::report(&run));
     assert!(report.contains(shrink), "{report}");
 }
@@ -78,8 +78,8 @@ fn a_misdirected_write_is_detected_and_never_served() {
                 let leader = t.leader();
                 let (damaged, other) = ((leader + 1) % 3, (leader + 2) % 3);
                 let mut acked = t.stores_many(leader, &log, 80).await;
-                let whom = t.at(damaged);
-                t.inject(Fault::AstrayWrite { whom, twice });
+                let target = t.at(damaged);
+                t.inject(Fault::AstrayWrite { target, twice });
                 acked.extend(t.stores_many(leader, &log, 20).await);
                 // Only behind a checkpoint can a node do without records whose headers are lost.
                 let has_checkpoint = matches!(seed, 1 | 2);
@@ -621,11 +621,11 @@ fn random_damage_on_a_majority_is_repaired_or_reported() {
             let damaged = rng.random_range(2..=3);
             let how = rng.random_range(0..3);
             for node in 0..damaged {
-                let whom = t.at(node);
+                let target = t.at(node);
                 match how {
-                    0 => t.inject(Fault::LoseDisk(whom)),
+                    0 => t.inject(Fault::LoseDisk(target)),
                     1 => (0..rng.random_range(1..4)).for_each(|_| t.inject(Fault::RotBit(t.at(node)))),
-                    _ => t.inject(Fault::AstrayWrite { whom, twice: true }),
+                    _ => t.inject(Fault::AstrayWrite { target, twice: true }),
                 }
             }
             if how == 2 {

@@ -272,8 +272,8 @@ fn a_failed_sync_ends_the_node_and_loses_nothing() {
         let log = t.create("log").await;
         let mut acked = vec![t.stores(0, &log).await];
         let failing = t.leader();
-        let whom = t.at(failing);
-        t.inject(Fault::FailSync { whom, once: true });
+        let target = t.at(failing);
+        t.inject(Fault::FailSync { target, once: true });
         let append = t.record();
         let appending = {
             let (t, log, append) = (t.clone(), log.clone(), append.clone());

@@ -90,7 +90,10 @@ fn a_leader_with_a_stalled_disk_hands_over_its_groups_and_may_lead_again() {
         let other = (leader + 1) % 3;
         // Operations that have begun take this long, even if the disk is healed.
         let by = Duration::from_secs(20);
-        t.inject(Fault::SlowDisk { whom: t.at(leader), by });
+        t.inject(Fault::SlowDisk {
+            target: t.at(leader),
+            by,
+        });
         // Stored or not, this append stalls the disk.
         let stalled = t.record();
         let _either = t.append(other, &log, &stalled).await;

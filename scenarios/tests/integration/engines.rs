@@ -6,7 +6,6 @@ use scenarios::corpus::{Failure, TimedFault};
 use scenarios::coverage::observations;
 use scenarios::engine::EngineKind;
 use scenarios::exploratory::{ALL, LONG, by_name};
-use scenarios::names::PROPERTY_NAMES;
 use scenarios::parameters::Parameters;
 use scenarios::runner::run_under;
 use scenarios::shrink::{Limits, shrink};
@@ -21,7 +20,7 @@ fn check(engine: &str, name: &str, property: &str, observation: &str) {
     let run = runs.find(|run| observations(run).contains(observation));
     let run = run.unwrap_or_else(|| panic!("no seed of {name} has {observation}"));
     let mut results = run.results.iter();
-    assert!(results.any(|result| PROPERTY_NAMES.same(&result.law, property)));
+    assert!(results.any(|result| result.property == property));
 }
 
 /// The same tests for each engine. `smoke.rs` runs these scenarios, and all others, on the default engine.
@@ -35,7 +34,7 @@ macro_rules! on_engines {
 
             #[test]
             fn retried_appends_are_deduplicated() {
-                super::check(stringify!($engine), "power-loss-one", "append-durability", "rare:duplicate append of a producer");
+                super::check(stringify!($engine), "power-loss-one", "append-durability", "rare:duplicate producer append");
             }
 
             #[test]

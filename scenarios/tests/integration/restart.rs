@@ -180,8 +180,8 @@ fn appends_resume_when_a_full_node_restarts_with_free_space() {
         let log = t.create("log").await;
         let leader = t.leader();
         let (full, down) = ((leader + 1) % 3, (leader + 2) % 3);
-        let whom = t.at(full);
-        t.inject(Fault::FillDisk { whom, free_mib: 100 });
+        let target = t.at(full);
+        t.inject(Fault::FillDisk { target, free_mib: 100 });
         t.inject(Fault::Crash(t.at(down)));
         t.pass_ms(12_000).await;
         let rejected = Ending::Refused(Refusal::Unavailable {

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// A small run, and a fault that no node can detect.
 const IGNORED_SYNCS: &str = r#"
-scenario = "fair-weather"
+scenario = "no-faults"
 faults = [{ at_ms = 0, fault = "lying-sync n1" }]
 
 [parameters]
@@ -26,7 +26,7 @@ fn sweep(scenario: &[&str], faults: &str) -> (Option<i32>, Value, Value) {
     let path = directory.path().join("some faults.toml");
     std::fs::write(&path, faults).expect("it is writable");
     let output = Command::new(env!("CARGO_BIN_EXE_sim"))
-        .args(["sweep", "--seeds=2..3", "--jobs=1", "--json", "--until-broken"])
+        .args(["sweep", "--seeds=2..3", "--jobs=1", "--json", "--until-failure"])
         .args(scenario)
         .arg("--faults")
         .arg(&path)
@@ -41,9 +41,12 @@ fn sweep(scenario: &[&str], faults: &str) -> (Option<i32>, Value, Value) {
 #[test]
 fn a_sweep_with_an_empty_fault_file_injects_nothing_and_passes() {
     let (code, result, _) = sweep(&["steady-state"], "");
-    assert_eq!((code, &result["blows"]), (Some(0), &Value::from(0)), "{result}");
-    assert_eq!(result["name"], "steady-minute");
-    assert_eq!(result["scenario_name"], "steady-state");
+    assert_eq!(
+        (code, &result["harmful_faults"]),
+        (Some(0), &Value::from(0)),
+        "{result}"
+    );
+    assert_eq!(result["name"], "steady-state");
 }
 
 #[test]
@@ -51,11 +54,10 @@ fn a_sweep_takes_its_scenario_and_faults_from_the_file() {
     let (code, result, totals) = sweep(&[], IGNORED_SYNCS);
     assert_eq!(code, Some(1), "{result}");
     assert_eq!(result["faults"]["lying-sync"], 1, "{result}");
-    let first = &totals["first_broken"];
-    assert_eq!(first["law"], "committed-is-on-a-majority");
-    assert_eq!(first["property"], "commit-durability");
+    let first = &totals["first_failure"];
+    assert_eq!(first["failed"]["property"], "commit-durability");
     assert_eq!(first["violations"][0], "commit-durability");
-    assert_eq!(totals["scenarios"]["fair-weather"]["scenario_name"], "no-faults");
+    assert_eq!(totals["scenarios"]["no-faults"]["seeds"], 1);
 }
 
 #[test]

@@ -61,8 +61,8 @@ pub(crate) trait ExternalEngine: Send + Sync + 'static {
 /// Faults that only the default engine supports.
 pub(crate) fn unsupported_by_adapters(fault: &Fault) -> Option<&'static str> {
     match fault {
-        Fault::NarrowLink { .. } => Some("narrow-link: only the default engine's links have a width"),
-        Fault::SlowAccept { .. } => Some("slow-accept: only the default engine's listeners take their time"),
+        Fault::NarrowLink { .. } => Some("narrow-link: only the default engine limits bandwidth"),
+        Fault::SlowAccept { .. } => Some("slow-accept: only the default engine delays accepts"),
         Fault::Bottleneck { .. } | Fault::SlowCatchUp { .. } => {
             Some("bottleneck: only the default engine limits bandwidth")
         }

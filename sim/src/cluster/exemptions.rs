@@ -6,14 +6,12 @@ use super::Cluster;
 
 /// Defines [`Exemption`] with the name, the maximum rate and the reason of each.
 /// The rate `20% above 5` lets it apply more than five times in a fifth of the runs of `swarm`.
-/// Retired variants remain for programs that name them.
 macro_rules! exemptions {
-    ($($variant:ident $name:literal $percent:literal % $(above $times:literal)? $reason:literal,)* ; retired: $($old:ident $old_name:literal,)*) => {
-        /// A check or a fault that was skipped.
+    ($($variant:ident $name:literal $percent:literal % $(above $times:literal)? $reason:literal,)*) => {
+        /// A check or a fault that is skipped.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Exemption {
             $(#[doc = $reason] $variant,)*
-            $(#[doc(hidden)] $old,)*
         }
 
         impl Exemption {
@@ -23,7 +21,7 @@ macro_rules! exemptions {
             /// The name in reports.
             #[must_use]
             pub fn name(self) -> &'static str {
-                match self { $(Self::$variant => $name,)* $(Self::$old => $old_name,)* }
+                match self { $(Self::$variant => $name,)* }
             }
 
             /// In how many runs of a hundred it may apply more often than the second number.
@@ -31,14 +29,13 @@ macro_rules! exemptions {
             pub fn max_rate(self) -> (u32, u64) {
                 match self {
                     $(Self::$variant => ($percent, 0 $(+ $times)?),)*
-                    $(Self::$old)|* => (0, 0),
                 }
             }
 
             /// Why it is not a violation.
             #[must_use]
             pub fn reason(self) -> &'static str {
-                match self { $(Self::$variant => $reason,)* $(Self::$old)|* => "It no longer applies." }
+                match self { $(Self::$variant => $reason,)* }
             }
         }
     };
@@ -147,22 +144,6 @@ exemptions! {
         "If a clock was wrong, the lease of a wake or a backoff may end early.",
     MemoryWithSuspension "memory-with-suspension" 5%
         "A task that is suspended within a destructor when its node crashes frees only part of its memory.",
-    ; retired:
-    FailureDuringFaults "failure-during-faults", CommitTimeWithWrongClocks "commit-time-with-wrong-clocks",
-    ConvergenceDuringReplay "convergence-during-replay", RepairWithoutFreeNode "repair-without-free-node",
-    FindingDuringFaults "finding-during-faults", NodeRanDuringStatus "node-ran-during-status",
-    ReplicaRemoteDuringScrape "replica-remote-during-scrape", AccessCheckInterrupted "access-check-interrupted",
-    ErasureWithDeadMember "erasure-with-dead-member", ErasureAcrossRollback "erasure-across-rollback",
-    TransferAcrossRollback "transfer-across-rollback", ReadCheckInterrupted "read-check-interrupted",
-    ReadCheckDuringUpgrade "read-check-during-upgrade", QuarantineOutsideProcedure "quarantine-outside-procedure",
-    ExitWithoutSpaceToRecall "exit-without-space-to-recall", ExitDuringProcedure "exit-during-procedure",
-    ExitWhileRejoining "exit-while-rejoining", ReplicaInAnotherTerm "replica-in-another-term",
-    LeaseDuringMembershipChange "lease-during-membership-change", DurabilityDuringRestore "durability-during-restore",
-    HistoryAfterRollback "history-after-rollback",
-    AnswersAfterRollback "availability-after-rollback", VotersAfterProcedure "voters-after-procedure",
-    SignaturesAfterRollback "signatures-after-rollback", LeaksWithHistoryReader "leaks-with-history-reader",
-    ReadWithCoarseTimers "read-with-coarse-timers", ReadInSmallPages "read-in-small-pages", ReadDetour "read-detour",
-    QuotaCount "quota-count",
 }
 
 impl Cluster {

@@ -13,7 +13,6 @@ mod target;
 
 use std::str::FromStr;
 
-pub use crate::compat::fault::*;
 pub use table::{DESCRIPTIONS, Fault, KINDS};
 pub use target::Target;
 
@@ -138,7 +137,7 @@ mod tests {
             assert_eq!(KINDS.contains(&&*fault.kind()), !fault.is_repair());
         }
         let slow = Fault::SlowDisk {
-            whom: Target::node(1),
+            target: Target::node(1),
             by: std::time::Duration::from_micros(1500),
         };
         assert_eq!("slow-disk n1 by 1500us".parse(), Ok(slow));

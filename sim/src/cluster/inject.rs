@@ -375,8 +375,8 @@ mod tests {
             let link = cluster.links().link(HostId(from), HostId(to));
             (link.latency - usual.latency, link.jitter - usual.jitter)
         };
-        let slow = |whom, to| Fault::SlowLink {
-            whom,
+        let slow = |target, to| Fault::SlowLink {
+            target,
             to,
             delay: ms(20),
             jitter: ms(7),

@@ -62,7 +62,6 @@ use step::Pick;
 use suspension::{Stack, Stacks};
 use timer_queue::TimerQueue;
 
-pub use crate::compat::engine::*;
 use crate::thread_bound::ThreadBound;
 
 /// Settings of an engine.

@@ -56,7 +56,6 @@ pub mod index_repair;
 pub mod lease_safety;
 pub mod log_term_monotonicity;
 pub mod match_index_accuracy;
-mod names;
 pub mod no_fork_leaks;
 pub mod no_subscription_leaks;
 pub mod object_grace_period;
@@ -76,7 +75,6 @@ pub mod state_machine_safety;
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub use crate::compat::invariant::*;
 pub use at_most_one_cluster::AtMostOneCluster;
 pub use catch_up_before_promotion::catch_up_before_promotion;
 pub use chunk_readability::{chunk_readability, objects_are_reachable};
@@ -86,7 +84,6 @@ pub use flush_durability::flush_durability;
 pub use garbage_collection_liveness::garbage_collection_liveness;
 pub use lease_safety::{Confirmed, LeaseSafety};
 pub use match_index_accuracy::match_index_accuracy;
-pub use names::RENAMED;
 pub use no_fork_leaks::no_fork_leaks;
 pub use no_subscription_leaks::no_subscription_leaks;
 pub use object_grace_period::{ObjectGracePeriod, OfGroup, Referring};
@@ -140,9 +137,9 @@ pub struct Observation {
 
 /// An invariant does not hold.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {because}", self.name())]
+#[error("{invariant}: {because}")]
 pub struct Violation {
-    /// The original name of the invariant; [`Violation::name`] is the current one.
+    /// The name of the invariant.
     pub invariant: &'static str,
     /// What was observed.
     pub because: String,
@@ -151,15 +148,8 @@ pub struct Violation {
 impl Violation {
     /// A violation of the invariant or property with this name.
     #[must_use]
-    pub fn new(name: &'static str, because: String) -> Self {
-        let (_, invariant) = names::names_of(name);
+    pub fn new(invariant: &'static str, because: String) -> Self {
         Self { invariant, because }
-    }
-
-    /// The current name of the invariant.
-    #[must_use]
-    pub fn name(&self) -> &'static str {
-        names::names_of(self.invariant).0
     }
 }
 

@@ -41,7 +41,6 @@ use crate::engine::{Control, Down, HostId};
 use crate::events::EventSink;
 use crate::net::Net;
 
-pub use crate::compat::s3::*;
 pub use fault::{Outage, RequestFault, S3Faults};
 use listing::Recent;
 use uploads::Uploads;

@@ -2,7 +2,6 @@
 
 mod bootstrap;
 mod cluster;
-mod compat;
 mod disk_model;
 mod engine;
 mod engines;

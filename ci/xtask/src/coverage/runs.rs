@@ -88,7 +88,7 @@ impl<'a> Runs<'a> {
 fn failure(run: &Run, result: &str) -> Result<Option<String>> {
     let invalid = || format!("invalid result of {run}: `{result}`");
     let result: Value = serde_json::from_str(result).with_context(invalid)?;
-    let failed = result.get("fails").with_context(invalid)?;
+    let failed = result.get("failed").with_context(invalid)?;
     if failed.is_null() {
         return Ok(None);
     }
@@ -106,11 +106,11 @@ mod tests {
             scenario: "swarm".into(),
             seed: 7,
         };
-        assert_eq!(failure(&run, r#"{"fails":null}"#).unwrap(), None);
-        let failed = failure(&run, r#"{"fails":{"because":"node 2 lags"}}"#);
+        assert_eq!(failure(&run, r#"{"failed":null}"#).unwrap(), None);
+        let failed = failure(&run, r#"{"failed":{"because":"node 2 lags"}}"#);
         let expected = "`cargo sim run swarm --seed 7` failed: node 2 lags";
         assert_eq!(failed.unwrap().as_deref(), Some(expected));
-        for invalid in ["", "{}", r#"{"fails":true}"#] {
+        for invalid in ["", "{}", r#"{"failed":true}"#] {
             assert!(failure(&run, invalid).is_err(), "{invalid}");
         }
     }

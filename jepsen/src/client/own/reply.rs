@@ -8,7 +8,8 @@ use flate2::read::GzDecoder;
 use http::{HeaderMap, Response};
 
 use crate::client::{error_code, is_true, text};
-use crate::history::extensions::{Call, Details, Reply};
+use crate::history::OwnCall;
+use crate::history::extensions::Details;
 use crate::history::{Action, OwnReply, Policy};
 
 /// The headers that have a field of their own, and so are not among [`Details::others`].
@@ -25,13 +26,12 @@ const PARSED: [&str; 10] = [
     "stream-sse-data-encoding",
 ];
 
-pub(super) fn of_response(call: &Call, response: &Response<Bytes>) -> Reply {
+pub(super) fn of_response(call: &OwnCall, response: &Response<Bytes>) -> OwnReply {
     let is_error = response.status().is_client_error();
     let is_compressed = text(response.headers(), "Content-Encoding").is_some();
     let mut reply = of_headers(response.headers());
-    let base = &mut reply.base;
-    base.status = response.status().as_u16();
-    base.code = match (&call.action, base.status) {
+    reply.status = response.status().as_u16();
+    reply.code = match (&call.action, reply.status) {
         // It has no body.
         (Action::Head, 404) => "stream_not_found".into(),
         (Action::Head, 410) => "stream_gone".into(),
@@ -40,9 +40,9 @@ pub(super) fn of_response(call: &Call, response: &Response<Bytes>) -> Reply {
         _ => String::new(),
     };
     if is_compressed {
-        base.etag = base.etag.take().map(|etag| etag.trim_start_matches("W/").to_owned());
+        reply.etag = reply.etag.take().map(|etag| etag.trim_start_matches("W/").to_owned());
     }
-    base.body = match call.action {
+    reply.body = match call.action {
         Action::Read { .. } if is_compressed => from_gzip(response.body()),
         Action::Read { .. } | Action::Fetch { .. } if !is_error => response.body().to_vec(),
         _ => Vec::new(),
@@ -50,7 +50,7 @@ pub(super) fn of_response(call: &Call, response: &Response<Bytes>) -> Reply {
     reply
 }
 
-pub(super) fn of_headers(headers: &HeaderMap) -> Reply {
+pub(super) fn of_headers(headers: &HeaderMap) -> OwnReply {
     let number = |name| text(headers, name).and_then(|value| value.parse::<u64>().ok());
     let caching = text(headers, "Cache-Control").unwrap_or_default();
     let others = headers.keys().map(http::HeaderName::as_str);
@@ -76,7 +76,7 @@ pub(super) fn of_headers(headers: &HeaderMap) -> Reply {
     ]
     .map(|name| offset(&text(headers, name)?, &mut details));
     details.offset = start;
-    let base = OwnReply {
+    OwnReply {
         next,
         closed: is_true(headers, "Stream-Closed"),
         up_to_date: is_true(headers, "Stream-Up-To-Date"),
@@ -92,9 +92,9 @@ pub(super) fn of_headers(headers: &HeaderMap) -> Reply {
         snapshot,
         producer: number("Producer-Epoch").zip(number("Producer-Seq")),
         expected: number("Producer-Expected-Seq"),
+        details,
         ..OwnReply::default()
-    };
-    Reply { base, details }
+    }
 }
 
 /// The value of a header. A time has many spellings, so it becomes Unix milliseconds.

@@ -8,11 +8,12 @@ use http::{Method, Request, request::Builder};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::client::{BEGINNING, OptionalHeader, long_names, rfc3339, with_policy};
-use crate::history::extensions::{Call, Limit, Malformed, Operation, Options, Support};
+use crate::history::OwnCall;
+use crate::history::extensions::{Limit, Malformed, Operation, Options, Support};
 use crate::history::{Action, Live, NewStream, Write};
 
 /// `form` selects among equivalent spellings. `epoch_ms` is the start of the run in Unix milliseconds.
-pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>) -> http::Result<Request<Bytes>> {
+pub(super) fn build(stream: &str, call: &OwnCall, form: u32, epoch_ms: Option<u64>) -> http::Result<Request<Bytes>> {
     let options = &call.options;
     let (method, mut uri) = target(stream, call);
     let mut request = Request::builder()
@@ -109,7 +110,7 @@ pub(super) fn build(stream: &str, call: &Call, form: u32, epoch_ms: Option<u64>)
 }
 
 /// The method, and the path with the offset of a snapshot or trim.
-fn target(stream: &str, call: &Call) -> (Method, String) {
+fn target(stream: &str, call: &OwnCall) -> (Method, String) {
     let route = |name: &str, at: Option<u64>| {
         let (stream, at) = (encoded(stream), at.map(|at| offset(at, &call.options)));
         match (call.options.by_path, at) {

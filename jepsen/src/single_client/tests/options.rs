@@ -6,32 +6,32 @@ use crate::history::extensions::{Creation, Details, Limit, Malformed, Operation,
 const TOKEN: u64 = (1 << 52) + 1;
 const OTHER: u64 = TOKEN + 1;
 
-fn with(action: Action, change: impl FnOnce(&mut Options)) -> Call {
-    let mut call = Call::of(action);
+fn with(action: Action, change: impl FnOnce(&mut Options)) -> OwnCall {
+    let mut call = OwnCall::of(action);
     change(&mut call.options);
     call
 }
 
 /// A response of the incarnation [`TOKEN`], in a run that starts at the Unix epoch.
-fn tokened(base: OwnReply) -> Reply {
+fn tokened(base: OwnReply) -> OwnReply {
     let details = Details {
         token: Some(TOKEN),
         no_store: base.status >= 400,
         epoch_ms: Some(0),
         ..Details::default()
     };
-    Reply { base, details }
+    OwnReply { details, ..base }
 }
 
-fn changed(mut reply: Reply, change: impl FnOnce(&mut Reply)) -> Reply {
+fn changed(mut reply: OwnReply, change: impl FnOnce(&mut OwnReply)) -> OwnReply {
     change(&mut reply);
     reply
 }
 
 /// A response to a read from a stream that begins at 0.
-fn page(start: u64, next: u64, body: &str) -> Reply {
+fn page(start: u64, next: u64, body: &str) -> OwnReply {
     changed(tokened(shows(next, body)), |reply| {
-        (reply.details.offset, reply.base.earliest) = (Some(start), Some(0));
+        (reply.details.offset, reply.earliest) = (Some(start), Some(0));
     })
 }
 
@@ -51,19 +51,19 @@ fn create_as(content_type: &str) -> Action {
 }
 
 impl Play {
-    fn send(&mut self, name: &str, mut call: Call, reply: Reply) -> Result<(), Mismatch> {
+    fn send(&mut self, name: &str, mut call: OwnCall, reply: OwnReply) -> Result<(), Mismatch> {
         call.options.support = Support::Confirmed;
-        self.observe(name, &call.pack(), &Ending::Done(Answer::Own(Box::new(reply.pack()))))
+        self.observe(name, &call, &Ending::Done(Answer::Own(Box::new(reply))))
     }
 
     /// Asserts that a response to a request to [`A`] is valid.
     #[track_caller]
-    fn accepts(&mut self, call: Call, reply: Reply) {
+    fn accepts(&mut self, call: OwnCall, reply: OwnReply) {
         self.accepts_if(call, reply, true);
     }
 
     #[track_caller]
-    fn accepts_if(&mut self, call: Call, reply: Reply, is_valid: bool) {
+    fn accepts_if(&mut self, call: OwnCall, reply: OwnReply, is_valid: bool) {
         let result = self.send(A, call.clone(), reply.clone());
         assert_eq!(result.is_ok(), is_valid, "{result:?} for {call:?} and {reply:?}");
     }
@@ -71,7 +71,7 @@ impl Play {
     /// Creates [`A`] in second 1, and appends in the following seconds. The bodies of a JSON stream are given as stored.
     fn filled(content_type: &str, bodies: &[&str]) -> Self {
         let (mut play, mut tail) = (Self::new(), 0);
-        play.accepts(Call::of(create_as(content_type)), tokened(status(201, 0)));
+        play.accepts(OwnCall::of(create_as(content_type)), tokened(status(201, 0)));
         for body in bodies {
             tail += body.len() as u64;
             play.given(A, Action::Append(typed(content_type, body, body)), status(204, tail));
@@ -158,7 +158,7 @@ fn tail_counts_inherited_appends_and_stops_at_the_earliest_offset_of_a_fork() {
         play.given(A, Action::Trim { at: 2 }, trimmed);
         play.given(B, fork_as("text/plain"), status(201, 6));
         let reply = changed(page(start as u64, 6, &"aabbcc"[start..]), |reply| {
-            (reply.details.token, reply.base.earliest) = (Some(OTHER), Some(2));
+            (reply.details.token, reply.earliest) = (Some(OTHER), Some(2));
         });
         assert_eq!(
             play.send(B, with(read(), |it| it.tail = Some(tail)), reply).is_ok(),
@@ -169,12 +169,12 @@ fn tail_counts_inherited_appends_and_stops_at_the_earliest_offset_of_a_fork() {
 
 #[test]
 fn the_headers_of_a_page_are_checked() {
-    type Change = fn(&mut Reply);
+    type Change = fn(&mut OwnReply);
     let cases: [(Option<u64>, Change, _); 6] = [
-        (Some(6), |it| it.base.up_to_date = false, Mismatch::UpToDate),
-        (None, |it| it.base.is_fresh = true, Mismatch::Cacheable),
-        (None, |it| it.base.earliest = None, Mismatch::EarliestOffset(0)),
-        (None, |it| it.base.earliest = Some(2), Mismatch::EarliestOffset(0)),
+        (Some(6), |it| it.up_to_date = false, Mismatch::UpToDate),
+        (None, |it| it.is_fresh = true, Mismatch::Cacheable),
+        (None, |it| it.earliest = None, Mismatch::EarliestOffset(0)),
+        (None, |it| it.earliest = Some(2), Mismatch::EarliestOffset(0)),
         (None, |it| it.details.offset = None, Mismatch::StartOffset(vec![4])),
         (None, |it| it.details.token = None, Mismatch::NoToken),
     ];
@@ -205,10 +205,10 @@ fn invalid_requests_must_be_rejected() {
         (with(read(), |it| it.before = Some(7)), "offset_beyond_tail"),
         (with(read(), |it| it.envelope = true), "bad_query"),
         (with(read(), |it| it.malformed = Some(Malformed::Before)), "bad_offset"),
-        (Call::of(read_by(Some(Live::Sse), SNAPSHOT, None)), "bad_live"),
+        (OwnCall::of(read_by(Some(Live::Sse), SNAPSHOT, None)), "bad_live"),
         (with(create_plain(), |it| it.json_mode = true), "bad_header"),
         (with(append("d"), creating), "bad_header"),
-        (Call::of_operation(unchanged), "bad_retention"),
+        (OwnCall::of_operation(unchanged), "bad_retention"),
     ] {
         let rejection = tokened(refused_at(400, code, 6));
         Play::of_text().accepts(call.clone(), rejection);
@@ -218,7 +218,7 @@ fn invalid_requests_must_be_rejected() {
 }
 
 /// The envelopes of [`Play::of_messages`], with these commit times in seconds.
-fn envelopes(times: [Option<u64>; 3]) -> Reply {
+fn envelopes(times: [Option<u64>; 3]) -> OwnReply {
     let envelope = |(at, time): (u64, Option<u64>)| {
         let time = time.map_or("null".into(), |s| format!("\"1970-01-01T00:00:{s:02}.000Z\""));
         let (offset, next, value) = (2 * at, 2 * at + 2, at + 1);
@@ -243,7 +243,7 @@ fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
         assert!(matches!(result, Err(Mismatch::CommitTime(..))), "{times:?}");
     }
     for at in 0..valid().body.len() {
-        let corrupt = changed(valid(), |reply| reply.base.body[at] = b'^');
+        let corrupt = changed(valid(), |reply| reply.body[at] = b'^');
         assert!(Play::of_messages().send(A, enveloped(), corrupt).is_err(), "{at}");
     }
 }
@@ -269,7 +269,7 @@ fn since_starts_at_the_first_record_that_is_new_enough() {
         (false, 4500, None, [false, false, true]),
         (false, 2500, Some(1), [false, true, false]),
     ] {
-        let is_valid = |reply: Reply| {
+        let is_valid = |reply: OwnReply| {
             let mut play = Play::of_messages();
             if is_known {
                 let times = envelopes([Some(3), Some(3), Some(4)]);
@@ -285,9 +285,7 @@ fn since_starts_at_the_first_record_that_is_new_enough() {
 #[test]
 fn since_may_start_early_among_untimed_records_but_not_late() {
     for (start, is_valid) in [(0, true), (2, true), (4, false)] {
-        let head = changed(page(start, 6, ""), |it| {
-            it.base.content_type = Some("text/plain".into())
-        });
+        let head = changed(page(start, 6, ""), |it| it.content_type = Some("text/plain".into()));
         let call = with(Action::Head, |it| it.since_ms = Some(2500));
         Play::of_text().accepts_if(call, head, is_valid);
     }
@@ -298,7 +296,7 @@ fn recreated() -> Play {
     let mut play = Play::of_text();
     play.given(A, Action::Delete, refused(204, ""));
     let created = changed(tokened(status(201, 0)), |it| it.details.token = Some(OTHER));
-    play.accepts(Call::of(create_plain()), created);
+    play.accepts(OwnCall::of(create_plain()), created);
     play
 }
 
@@ -328,10 +326,10 @@ fn only_a_stale_token_is_rejected() {
 #[test]
 fn a_token_identifies_one_incarnation() {
     assert_eq!(
-        recreated().send(A, Call::of(read()), page(0, 0, "")),
+        recreated().send(A, OwnCall::of(read()), page(0, 0, "")),
         Err(Mismatch::Token(Some(OTHER)))
     );
-    let fork = Play::of_text().send(B, Call::of(fork_as("text/plain")), tokened(status(201, 6)));
+    let fork = Play::of_text().send(B, OwnCall::of(fork_as("text/plain")), tokened(status(201, 6)));
     assert_eq!(fork, Err(Mismatch::NewToken(TOKEN)));
     let put = with(create_plain(), |it| it.incarnation = Some(TOKEN));
     Play::new().accepts_if(put, tokened(status(201, 0)), false);
@@ -341,7 +339,7 @@ fn a_token_identifies_one_incarnation() {
 fn offsets_name_their_incarnation() {
     for (qualifier, is_valid) in [(Some(TOKEN), true), (Some(OTHER), false), (None, false)] {
         let reply = changed(page(0, 6, "aabbcc"), |it| it.details.qualifiers = vec![qualifier]);
-        Play::of_text().accepts_if(Call::of(read()), reply, is_valid);
+        Play::of_text().accepts_if(OwnCall::of(read()), reply, is_valid);
     }
 }
 
@@ -354,14 +352,14 @@ fn with_snapshot() -> Play {
 
 #[test]
 fn a_read_from_the_snapshot_continues_at_its_offset() {
-    let call = || Call::of(read_by(None, SNAPSHOT, None));
+    let call = || OwnCall::of(read_by(None, SNAPSHOT, None));
     for (next, up_to_date, result) in [
         (2, false, Ok(())),
         (6, false, Err(Mismatch::NextOffset(2))),
         (2, true, Err(Mismatch::UpToDate)),
     ] {
         let reply = changed(tokened(shows(next, "state")), |it| {
-            (it.base.up_to_date, it.details.no_store) = (up_to_date, true);
+            (it.up_to_date, it.details.no_store) = (up_to_date, true);
         });
         assert_eq!(with_snapshot().send(A, call(), reply), result);
     }
@@ -382,7 +380,7 @@ fn a_bootstrap_has_a_part_for_each_record_after_the_snapshot() {
             snapshot: Some(2),
             ..shows(6, &(part("application/octet-stream", "state") + &parts + "--x--\r\n"))
         };
-        let result = with_snapshot().send(A, Call::of_operation(Operation::Bootstrap), tokened(reply));
+        let result = with_snapshot().send(A, OwnCall::of_operation(Operation::Bootstrap), tokened(reply));
         assert_eq!(result.is_ok(), is_valid);
     }
 }
@@ -397,7 +395,7 @@ fn patch(play: &mut Play, age_s: Option<u32>, bytes: Option<u64>, earliest: u64)
         earliest: Some(earliest),
         ..status(204, play.worlds.likely().streams[A].tail)
     };
-    play.send(A, Call::of_operation(operation), tokened(reply))
+    play.send(A, OwnCall::of_operation(operation), tokened(reply))
 }
 
 #[test]
@@ -427,8 +425,8 @@ fn a_removed_limit_deletes_nothing_more() {
         patch(&mut play, Some(10), None, 0).unwrap();
         patch(&mut play, None, None, 0).unwrap();
         play.now_ms += 20_000;
-        let reply = changed(page(4, 6, "cc"), |it| it.base.earliest = Some(earliest));
-        play.accepts_if(Call::of(read_by(None, "4", None)), reply, is_valid);
+        let reply = changed(page(4, 6, "cc"), |it| it.earliest = Some(earliest));
+        play.accepts_if(OwnCall::of(read_by(None, "4", None)), reply, is_valid);
     }
 }
 
@@ -441,15 +439,15 @@ fn a_suffixed_type_holds_messages_only_in_json_mode() {
         let mut play = Play::new();
         play.accepts(put(json_mode), in_mode(tokened(status(201, 0)), json_mode));
         play.given(A, Action::Append(typed(TYPE, "[ 1 ]", "1\n")), status(204, tail));
-        play.accepts(Call::of(read()), in_mode(page(0, tail, body), json_mode));
+        play.accepts(OwnCall::of(read()), in_mode(page(0, tail, body), json_mode));
         let exists = tokened(refused_at(409, "stream_exists", tail));
         play.accepts(put(!json_mode), exists);
-        let other_mode = play.send(A, Call::of(read()), in_mode(page(0, tail, body), !json_mode));
+        let other_mode = play.send(A, OwnCall::of(read()), in_mode(page(0, tail, body), !json_mode));
         assert_eq!(other_mode, Err(Mismatch::JsonMode(json_mode)));
     }
 }
 
-fn creating_append() -> Call {
+fn creating_append() -> OwnCall {
     with(append("d"), |it| it.create = Some(Creation::default()))
 }
 
@@ -459,9 +457,9 @@ fn an_append_creates_only_a_missing_stream() {
     Play::of_text().accepts(creating_append(), tokened(status(204, 7)));
     Play::of_text().accepts_if(creating_append(), tokened(status(204, 1)), false);
     let mut unframed = creating_append();
-    unframed.base.action = Action::Append(typed("application/x-other", "[ 1 ]", "1\n"));
+    unframed.action = Action::Append(typed("application/x-other", "[ 1 ]", "1\n"));
     Play::new().accepts(unframed, tokened(status(204, 5)));
-    let not_found = Reply::unpack(&refused(404, "stream_not_found"));
+    let not_found = refused(404, "stream_not_found");
     Play::new().accepts_if(creating_append(), not_found, false);
 }
 
@@ -475,7 +473,7 @@ fn a_failed_append_may_leave_an_empty_stream() {
     ] {
         let is_valid = |body: &str| {
             let mut play = Play::new();
-            play.observe(A, &creating_append().pack(), &ending).unwrap();
+            play.observe(A, &creating_append(), &ending).unwrap();
             play.call(A, read(), shows(body.len() as u64, body)).is_ok()
         };
         assert_eq!(["", "d"].map(is_valid), valid);
@@ -514,7 +512,7 @@ fn a_response_has_exactly_the_predicted_headers() {
             .map(|&(name, value)| (name.into(), value.into()))
             .collect();
         let reply = changed(tokened(status(204, 6)), |it| {
-            (it.base.closed, it.base.etag, it.details.others) = (true, Some("tag".into()), Some(others));
+            (it.closed, it.etag, it.details.others) = (true, Some("tag".into()), Some(others));
         });
         assert_eq!(Play::of_text().send(A, close, reply).is_ok(), is_valid, "{headers:?}");
     }

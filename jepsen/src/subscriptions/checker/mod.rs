@@ -62,10 +62,10 @@ pub const PROPERTIES: [Property; 16] = [
 #[must_use]
 pub fn check(history: &History) -> Vec<CheckResult> {
     let result = |property: &Property| CheckResult {
-        law: property.name.into(),
+        property: property.name.into(),
         verdict: match (property.check)(history) {
             Ok(()) => Verdict::Holds,
-            Err(because) => Verdict::broken(property.name, because, []),
+            Err(because) => Verdict::violated(property.name, because, []),
         },
     };
     PROPERTIES.iter().map(result).collect()

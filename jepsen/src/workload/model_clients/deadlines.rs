@@ -11,8 +11,9 @@ use rand::RngExt;
 
 use super::{ClientTask, read};
 use crate::client::BEGINNING;
-use crate::history::extensions::{Call, Limit, Operation, Reply, Support};
+use crate::history::extensions::{Limit, Operation, Support};
 use crate::history::{Action, Answer, Ending, NewStream, Policy, Producer, Source, Write};
+use crate::history::{OwnCall, OwnReply};
 use crate::single_client::{Kind, PREFIX, max_age_ms, max_idle_ms};
 
 /// Lifetimes in seconds. From 960 s on, the time by which a stream may outlive its TTL is capped.
@@ -135,7 +136,7 @@ impl Probe<'_> {
         self.wait_until(first.start + pause_ms).await?;
         let append = Action::Append(self.write());
         let last = self.send(append).await.filter(|_| self.has_token)?;
-        let change = Call::of_operation(Operation::SetRetention {
+        let change = OwnCall::of_operation(Operation::SetRetention {
             age_s: Limit::Set(age_s),
             bytes: Limit::Keep,
         });
@@ -189,24 +190,24 @@ impl Probe<'_> {
                 (1, Action::Create(fork))
             }
         };
-        self.send_to(number, Call::of(action)).await.map(drop)
+        self.send_to(number, OwnCall::of(action)).await.map(drop)
     }
 
     async fn send(&mut self, action: Action) -> Option<Range<u64>> {
-        self.send_to(0, Call::of(action)).await
+        self.send_to(0, OwnCall::of(action)).await
     }
 
     /// Sends a request. If it succeeds, returns the wall-clock times of its start and its end.
-    async fn send_to(&mut self, number: u32, mut call: Call) -> Option<Range<u64>> {
+    async fn send_to(&mut self, number: u32, mut call: OwnCall) -> Option<Range<u64>> {
         call.options.support = Support::Unknown;
-        let (name, call) = (self.name(number), call.pack());
+        let name = self.name(number);
         let (began_ms, began_ns) = (self.now_ms(), self.now_ns());
         let (_, ending) = self.task.client.own(self.task.node, &name, &call).await;
         self.latency_ms = (self.now_ns() - began_ns).div_ceil(1_000_000);
         let Ending::Done(Answer::Own(reply)) = ending else {
             return None;
         };
-        self.has_token = Reply::unpack(&reply).details.token.is_some();
+        self.has_token = reply.details.token.is_some();
         (reply.status < 400).then(|| began_ms..self.now_ms())
     }
 

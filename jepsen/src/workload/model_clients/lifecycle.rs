@@ -4,20 +4,20 @@
 
 use super::options::Chooser;
 use crate::history::Action;
-use crate::history::extensions::Call;
+use crate::history::OwnCall;
 
 /// One of so many writes has an option, although the rest of the request may exclude it.
 const STRAY: u32 = 200;
 
 impl Chooser<'_> {
-    pub(super) fn extend_write(&mut self, call: &mut Call) {
+    pub(super) fn extend_write(&mut self, call: &mut OwnCall) {
         // During an upgrade, most writes must do without these options, or few would succeed.
         if !self.worlds.has_endings() && !self.task.one_in(8) {
             return;
         }
-        let Call { base, options } = call;
-        let may_create = options.create.is_some() || matches!(base.action, Action::Create(_));
-        let (write, may_start) = match &mut base.action {
+        let options = &mut call.options;
+        let may_create = options.create.is_some() || matches!(call.action, Action::Create(_));
+        let (write, may_start) = match &mut call.action {
             Action::Create(new) => (&mut new.write, new.source.is_none()),
             Action::Append(write) => (write, false),
             Action::Delete => {

@@ -9,7 +9,8 @@ use rand::{Rng, RngExt};
 
 use super::{ClientTask, RunState};
 use crate::client::{BEGINNING, Client, long_names};
-use crate::history::extensions::{Call, Reply, Support};
+use crate::history::OwnReply;
+use crate::history::extensions::Support;
 use crate::history::{Action, Answer, Ending, History, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
 use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Worlds, has_json_suffix};
 
@@ -70,7 +71,6 @@ pub(super) async fn run(mut task: ClientTask) {
         } else {
             Support::Unknown
         };
-        let call = call.pack();
         let (event, ending) = task.client.own(node, &name, &call).await;
         let ended_ns = task.client.transport.now_ns();
         let moment = Moment {
@@ -88,9 +88,9 @@ pub(super) async fn run(mut task: ClientTask) {
         let Ending::Done(Answer::Own(reply)) = ending else {
             continue;
         };
-        let Reply { base, details } = Reply::unpack(&reply);
+        let OwnReply { etag, details, .. } = *reply;
         current_nodes.extend(details.token.map(|_| node));
-        if let Some(etag) = base.etag
+        if let Some(etag) = etag
             && user.worlds.knows(&name, &etag)
         {
             if let Some(recreation) = &mut user.recreation {
@@ -118,11 +118,11 @@ impl User {
     }
 
     /// The next request and its stream; `None` if the client skips this turn.
-    fn next_request(&mut self, task: &mut ClientTask, now_ns: u64, has_options: bool) -> Option<(Arc<str>, Call)> {
+    fn next_request(&mut self, task: &mut ClientTask, now_ns: u64, has_options: bool) -> Option<(Arc<str>, OwnCall)> {
         if let Some(recreation) = &mut self.recreation
             && let Some(call) = recreation.next_request()
         {
-            return Some((recreation.name.clone(), Call::unpack(&call)));
+            return Some((recreation.name.clone(), call));
         }
         self.recreation = None;
         let name: Arc<str> = format!("{}{}", self.prefix, task.rng.random_range(0..STREAMS)).into();
@@ -157,14 +157,14 @@ impl User {
         }
     }
 
-    fn next_call(&self, task: &mut ClientTask, name: &Arc<str>, has_options: bool) -> Call {
+    fn next_call(&self, task: &mut ClientTask, name: &Arc<str>, has_options: bool) -> OwnCall {
         let stream = self
             .worlds
             .likely()
             .streams
             .get(name)
             .filter(|stream| !stream.is_deleted);
-        let mut call = Call::of(Action::Head);
+        let mut call = OwnCall::of(Action::Head);
         let Some(stream) = stream else {
             call.action = match task.rng.random_range(0..20) {
                 0 => Action::Delete,

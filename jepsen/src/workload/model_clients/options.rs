@@ -6,7 +6,8 @@ use rand::RngExt;
 
 use super::{ClientTask, TTLS, boundary, retention, write};
 use crate::client::{BEGINNING, long_names};
-use crate::history::extensions::{Call, Creation, Limit, Malformed, Operation, Options, SNAPSHOT};
+use crate::history::OwnCall;
+use crate::history::extensions::{Creation, Limit, Malformed, Operation, Options, SNAPSHOT};
 use crate::history::{Action, Live, NewStream, Write};
 use crate::single_client::{Kind, Stream, TAIL_MAX, Worlds, has_json_suffix};
 
@@ -25,7 +26,7 @@ pub(super) struct Chooser<'a> {
 
 impl<'a> Chooser<'a> {
     /// Adds options to a request, or replaces it with an operation.
-    pub(super) fn extend(&mut self, call: &mut Call) {
+    pub(super) fn extend(&mut self, call: &mut OwnCall) {
         self.choose_operation(call);
         match &call.action {
             _ if call.options.operation.is_some() => {}
@@ -71,7 +72,7 @@ impl<'a> Chooser<'a> {
         all[self.task.rng.random_range(0..all.len())]
     }
 
-    fn choose_operation(&mut self, call: &mut Call) {
+    fn choose_operation(&mut self, call: &mut OwnCall) {
         let operation = match call.action {
             Action::Fetch { at } if self.task.one_in(4) => Operation::DeleteSnapshot { at },
             Action::Read { .. } if self.task.one_in(15) => Operation::Bootstrap,
@@ -92,14 +93,14 @@ impl<'a> Chooser<'a> {
             _ => return,
         };
         let conditions = (call.if_match.take(), call.if_none_match.take());
-        *call = Call::of_operation(operation);
+        *call = OwnCall::of_operation(operation);
         if matches!(operation, Operation::SetRetention { .. }) {
             (call.if_match, call.if_none_match) = conditions;
         }
     }
 
     /// Omits `Content-Type` where that cannot change what is stored.
-    fn omit_type(&mut self, call: &mut Call) {
+    fn omit_type(&mut self, call: &mut OwnCall) {
         let may_omit = match &call.action {
             Action::Create(new) if new.source.is_some() => new.write.sent.is_empty() && !call.options.json_mode,
             Action::Create(new) => new.write.content_type == "application/octet-stream",
@@ -117,9 +118,9 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    fn extend_create(&mut self, call: &mut Call) {
-        let Call { base, options } = call;
-        let Action::Create(NewStream { source, write, .. }) = &mut base.action else {
+    fn extend_create(&mut self, call: &mut OwnCall) {
+        let options = &mut call.options;
+        let Action::Create(NewStream { source, write, .. }) = &mut call.action else {
             return;
         };
         let source = source.as_ref().map(|source| self.stream_named(&source.stream));
@@ -143,7 +144,7 @@ impl<'a> Chooser<'a> {
     }
 
     /// Replaces a PUT with an append that creates the stream.
-    fn create_by_append(&mut self, call: &mut Call) {
+    fn create_by_append(&mut self, call: &mut OwnCall) {
         let Action::Create(new) = call.action.clone() else {
             return;
         };
@@ -153,7 +154,7 @@ impl<'a> Chooser<'a> {
             self.retype(&mut first);
         }
         first.close = new.write.close;
-        *call = Call::of(Action::Append(first));
+        *call = OwnCall::of(Action::Append(first));
         call.options.json_mode = json_mode;
         call.options.create = Some(Creation {
             ttl_s: new.ttl_s,
@@ -161,7 +162,7 @@ impl<'a> Chooser<'a> {
         });
     }
 
-    fn extend_append(&mut self, call: &mut Call) {
+    fn extend_append(&mut self, call: &mut OwnCall) {
         if let Action::Append(write) = &mut call.action
             && self
                 .stream()
@@ -184,9 +185,9 @@ impl<'a> Chooser<'a> {
         }
     }
 
-    fn extend_read(&mut self, call: &mut Call) {
-        let Call { base, options } = call;
-        let Action::Read { from, live, .. } = &mut base.action else {
+    fn extend_read(&mut self, call: &mut OwnCall) {
+        let options = &mut call.options;
+        let Action::Read { from, live, .. } = &mut call.action else {
             return;
         };
         let stream = self.stream();
@@ -197,14 +198,14 @@ impl<'a> Chooser<'a> {
                 30
             })
         {
-            (*from, base.if_match, base.if_none_match) = (SNAPSHOT.into(), None, None);
+            (*from, call.if_match, call.if_none_match) = (SNAPSHOT.into(), None, None);
             return;
         }
         let is_json = stream.is_some_and(|stream| stream.kind() == Kind::Json);
         options.envelope = self.task.one_in(if is_json { 2 } else { 30 });
         options.reconnects = *live == Some(Live::Sse) && from != "now" && self.task.one_in(4);
         // A 304 does not say where the response starts.
-        if base.if_none_match.is_none() && self.task.one_in(2) {
+        if call.if_none_match.is_none() && self.task.one_in(2) {
             // With any other offset, `tail` and `since` are ignored.
             if !options.reconnects && !self.task.one_in(4) {
                 *from = BEGINNING.into();
@@ -242,7 +243,7 @@ impl<'a> Chooser<'a> {
     }
 
     /// Adds the current token or a stale one, as a header or in the request's offsets.
-    fn add_token(&mut self, call: &mut Call) {
+    fn add_token(&mut self, call: &mut OwnCall) {
         // `Stream-Create` excludes a token.
         if call.options.create.is_some() {
             return;
@@ -284,9 +285,9 @@ impl<'a> Chooser<'a> {
     }
 
     /// Makes a request invalid.
-    fn invalidate(&mut self, call: &mut Call) {
-        let Call { base, options } = call;
-        let malformed = match (options.operation, &mut base.action) {
+    fn invalidate(&mut self, call: &mut OwnCall) {
+        let options = &mut call.options;
+        let malformed = match (options.operation, &mut call.action) {
             (Some(Operation::SetRetention { .. }), _) => {
                 let (age_s, bytes) = (Limit::Keep, Limit::Keep);
                 options.operation = Some(Operation::SetRetention { age_s, bytes });
@@ -312,7 +313,7 @@ impl<'a> Chooser<'a> {
             }
             (None, Action::Append(_)) if options.create.is_some() => {
                 match self.task.one_in(2) {
-                    true => base.if_match = Some("*".into()),
+                    true => call.if_match = Some("*".into()),
                     false => options.incarnation = Some(self.token_for(self.name)),
                 }
                 None

@@ -57,10 +57,6 @@ pub use node_membership::cluster::roster::{AdminRequest, AdminRequestError, Move
 pub use restarts::{RestartCheck, RestartCheckError};
 pub use scrub::{ScrubScope, Scrubs};
 
-// Former names.
-#[doc(hidden)]
-pub use self::{AdminRequest as Order, AdminRequestError as OrderError, AdminRequestRefused as OrderRefused};
-
 use store::RosterStore;
 pub(crate) use store::replacement_of;
 use wanted::{placed_members, wanted_members};

@@ -98,10 +98,6 @@ pub use error::{Bound, ReadError, ReadFailure, WriteError};
 pub use expected::Expected;
 pub use reader::{Query, Window};
 
-// Former name.
-#[doc(hidden)]
-pub use error::ReadFailure as Broken;
-
 use buckets::{Buckets, Missing};
 use fitness::FitnessMonitor;
 use forks::Forks;

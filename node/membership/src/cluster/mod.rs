@@ -88,7 +88,3 @@ pub use revocations_file::revocations_in;
 pub use settings::MembershipSettings;
 pub use shared_settings::SharedSettings;
 pub use small_files::{InferredIdentity, SmallFiles};
-
-// Former name.
-#[doc(hidden)]
-pub use quarantine as refill;

@@ -128,7 +128,3 @@ pub use tail_cache::TailCache;
 #[cfg(test)]
 pub(crate) use tests::{BrokenDisk, subscriptions::SubscribedNode};
 pub use transport::Transport;
-
-// Former name.
-#[doc(hidden)]
-pub use LocalEpoch as Tenure;

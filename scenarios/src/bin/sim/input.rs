@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 use scenarios::corpus::Failure;
 use scenarios::engine::EngineKind;
 use scenarios::exploratory;
-use scenarios::names::current_scenario;
 use scenarios::run::without_option;
 use scenarios::scenario::{SIMULATION_SETTINGS, Scenario};
 use sim::fault::KINDS;
@@ -81,8 +80,8 @@ impl Input {
         let file = path.display();
         let failure = Failure::read_fault_file(&path).with_context(|| format!("cannot read {file}"))?;
         // With RocksDB it is the same scenario.
-        let (current, recorded) = (current_scenario(name), current_scenario(&failure.scenario));
-        let plain = current.strip_suffix(exploratory::BESIDE_ROCKS).unwrap_or(&current);
+        let (current, recorded) = (name, &failure.scenario);
+        let plain = current.strip_suffix(exploratory::BESIDE_ROCKS).unwrap_or(current);
         ensure!(
             recorded.is_empty() || recorded == current || recorded == plain,
             "{file} was recorded for scenario `{recorded}`, not `{current}`"

@@ -4,7 +4,6 @@ use std::fmt::Display;
 
 use jepsen::workload::WorkloadKind;
 use scenarios::exploratory::{ALL, BESIDE_ROCKS, OVER_SDK, command};
-use scenarios::names::{PROPERTY_NAMES, SCENARIO_NAMES};
 use scenarios::scenario::SIMULATION_SETTINGS;
 use sim::fault::{DESCRIPTIONS, KINDS};
 
@@ -22,17 +21,6 @@ pub(crate) fn list() {
     table("Exemptions, which sweeps count", scenarios::exemptions::all());
     println!("Simulation settings, for `--without`");
     println!("  {}", SIMULATION_SETTINGS.join(", "));
-}
-
-/// Prints the current name for each original one.
-pub(crate) fn aliases() {
-    let reversed = |(current, original)| (original, current);
-    table("Scenarios", SCENARIO_NAMES.rows().map(reversed));
-    table("Properties", PROPERTY_NAMES.rows().map(reversed));
-    let kinds = WorkloadKind::ALL
-        .into_iter()
-        .filter(|kind| kind.name() != kind.to_string());
-    table("Clients", kinds.map(|kind| (kind.name(), kind)));
 }
 
 fn table(title: &str, lines: impl IntoIterator<Item = (impl Display, impl Display)>) {

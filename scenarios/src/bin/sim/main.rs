@@ -63,15 +63,10 @@ Examples:
 
 A property holds, is violated or is inconclusive. Every run is reproducible from its seed and commit.";
 
-/// The old names of commands and options are accepted as hidden aliases.
 #[derive(Subcommand)]
 enum Command {
     /// List scenarios, rows, clients and faults
-    List {
-        /// List the former names of scenarios, properties and clients, which remain accepted
-        #[arg(long)]
-        aliases: bool,
-    },
+    List,
     /// Run one seed of a scenario. Exits with 0 if the run passed, and 1 if it failed
     Run(Run),
     /// Run many seeds of one scenario, or of all scenarios, in worker processes
@@ -79,12 +74,10 @@ enum Command {
     /// Measure single-core throughput and memory use
     Bench(bench::Bench),
     /// Run one seed and write an HTML timeline of its nodes, clients and faults
-    #[command(alias = "show")]
     Report(Report),
     /// Minimise the faults, clients and requests of a failing seed, and output a corpus file and a test
     Shrink(shrink::Shrink),
     /// Run one seed in two processes and compare the traces, which must be identical
-    #[command(alias = "twice")]
     CheckDeterminism {
         /// Scenario name (see `list`)
         name: String,
@@ -93,7 +86,6 @@ enum Command {
         seed: u64,
     },
     /// Run one seed and record its failure in the corpus, which every test run replays
-    #[command(alias = "keep")]
     AddToCorpus {
         /// Scenario name (see `list`)
         name: String,
@@ -125,7 +117,7 @@ struct Run {
     #[arg(long)]
     history: Option<PathBuf>,
     /// Inject the faults listed in this file instead of those of the scenario; an empty file injects none
-    #[arg(long, alias = "blows")]
+    #[arg(long)]
     faults: Option<PathBuf>,
     #[command(flatten)]
     without: Without,
@@ -181,11 +173,8 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
         bail!("cannot run {name} with {}: {why}", engine.name());
     }
     let passes = match command {
-        Command::List { aliases } => {
-            match aliases {
-                true => list::aliases(),
-                false => list::list(),
-            }
+        Command::List => {
+            list::list();
             true
         }
         Command::Run(arguments) => {

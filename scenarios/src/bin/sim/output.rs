@@ -7,7 +7,6 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use jepsen::report::{Tally, is_exercised, to_json_with};
 use scenarios::engine::EngineKind;
-use scenarios::names::{DESCRIPTIONS, PROPERTY_NAMES, original_scenario};
 use scenarios::run::Run;
 use scenarios::runner::run_under;
 use scenarios::scenario::Scenario;
@@ -111,7 +110,9 @@ fn summary(run: &Run) -> String {
     let (reads, reads_done) = (tally.reads_done + tally.reads_failed, tally.reads_done);
     // Properties that no call of the run concerns hold trivially: the report lists them apart.
     let holding = run.results.iter().filter(|result| result.verdict.passes());
-    let holding = holding.filter(|result| is_exercised(&result.law, &run.history)).count();
+    let holding = holding
+        .filter(|result| is_exercised(&result.property, &run.history))
+        .count();
     let outcomes = describe_writes(&tally);
     format!("  writes {writes}: {outcomes}    reads {reads}: {reads_done} succeeded\n  all {holding} properties hold\n")
 }
@@ -126,9 +127,7 @@ pub(crate) fn describe_writes(tally: &Tally) -> String {
 fn details(run: &Run) -> String {
     let mut text = format!("{}\n  coverage   {}\n", run.describe_scenario(), run.coverage);
     let rare = run.rare_events.iter().filter(|(_, times)| **times > 0);
-    let rare: Vec<String> = rare
-        .map(|(what, times)| format!("{times} × {}", DESCRIPTIONS.current(what)))
-        .collect();
+    let rare: Vec<String> = rare.map(|(what, times)| format!("{times} × {}", what)).collect();
     if !rare.is_empty() {
         text += &format!("  rare       {}\n", rare.join("\n             "));
     }
@@ -136,7 +135,7 @@ fn details(run: &Run) -> String {
         text += &format!("  exempt     {times} × {exemption}\n");
     }
     for (why, times) in &run.unsupported {
-        text += &format!("  skipped    {times} × {}\n", DESCRIPTIONS.current(why));
+        text += &format!("  skipped    {times} × {}\n", why);
     }
     for reason in &run.exit_reasons {
         text += &format!("  exited     {reason}\n");
@@ -144,20 +143,18 @@ fn details(run: &Run) -> String {
     text
 }
 
-/// A run as one JSON object: its identity, and the report. The keys are stable.
+/// A run as one JSON object: its identity, and the report.
 fn as_json(run: &Run) -> Value {
-    let report = to_json_with(&run.history, &run.results, &run.circumstances(), PROPERTY_NAMES);
+    let report = to_json(&run.history, &run.results, &run.circumstances());
     let mut all = json!({
-        "scenario": original_scenario(run.name), "scenario_name": run.name,
+        "scenario": run.name,
         "seed": run.seed,
         "passes": run.passes(),
         "hash": format!("{:016x}", run.hash),
         "steps": run.steps,
-        "roll": run.parameters,
-        "strikes": run.nemeses,
+        "parameters": run.parameters,
+        "nemeses": run.nemeses,
     });
-    let clients = run.parameters.clients.iter();
-    all["roll"]["clients"] = clients.map(|group| format!("{group:#}")).collect();
     if let (Some(all), Ok(Value::Object(report))) = (all.as_object_mut(), serde_json::from_str(&report)) {
         all.extend(report);
     }
@@ -167,21 +164,6 @@ fn as_json(run: &Run) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn existing_json_keys_keep_the_original_names() {
-        let mut scenario = scenarios::exploratory::by_name("no-faults", 1).expect("it is in the list");
-        scenario.fault_phase = std::time::Duration::from_millis(500);
-        let json = as_json(&run_under(EngineKind::Default, scenario, 1, None));
-        assert_eq!(json["scenario"], "fair-weather");
-        assert_eq!(json["scenario_name"], "no-faults");
-        assert!(
-            json["roll"]["clients"].to_string().contains("2 zombies every"),
-            "{json}"
-        );
-        let mut results = json["judgements"].as_array().expect("it has results").iter();
-        assert!(results.any(|result| result["law"] == "becomes-whole" && result["property"] == "convergence"));
-    }
 
     #[test]
     fn a_summary_counts_only_properties_that_the_run_exercised() {

@@ -25,7 +25,7 @@ pub(crate) struct Shrink {
     #[arg(long)]
     seed: Option<u64>,
     /// Start from the faults listed in this file instead of those of the scenario
-    #[arg(long, requires = "out", alias = "blows")]
+    #[arg(long, requires = "out")]
     faults: Option<PathBuf>,
     /// Number of parallel runs
     #[arg(long, default_value_t = 2)]

@@ -7,7 +7,6 @@ use std::time::Duration;
 use jepsen::report::Tally;
 use node::decision_row::DecisionRow;
 use scenarios::exemptions::Rate;
-use scenarios::names::DESCRIPTIONS;
 use scenarios::{count_of, exemptions};
 use serde::Serialize;
 use sim::cluster::Exemption;
@@ -50,32 +49,27 @@ const COLUMNS: [Column; 10] = [
 /// Sums of one scenario.
 #[derive(Clone, Debug, Default, Serialize)]
 struct ScenarioSum {
-    /// The current name; the key of the map is the original one.
-    scenario_name: String,
     seeds: usize,
     failed: usize,
     calls: usize,
     #[serde(flatten)]
     by_outcome: Tally,
-    #[serde(rename = "blows")]
     faults: usize,
     snapshots: u64,
     flipped: u64,
     /// The longest time to converge after a fault phase.
-    #[serde(rename = "whole_s_max")]
     converged_s_max: f64,
     lasted_s: f64,
     spent_s: f64,
 }
 
-/// Sums of all. Programs read the JSON form, so the keys are stable.
+/// Sums of all.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Summary {
     scenarios: BTreeMap<String, ScenarioSum>,
     /// Faults by kind.
     faults: BTreeMap<String, u64>,
     /// Rare events, also those that never happened.
-    #[serde(rename = "rare")]
     rare_events: BTreeMap<String, u64>,
     /// In how many seeds each happened.
     rare_seeds: BTreeMap<String, u64>,
@@ -98,7 +92,7 @@ pub(crate) struct Summary {
     /// In how many seeds each property was inconclusive.
     inconclusive: BTreeMap<String, u64>,
     /// Faults that the engine doesn't have: why, and how many.
-    #[serde(rename = "left_out", skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     unsupported: BTreeMap<String, u64>,
     /// Memory of the worker processes, by the number of digits of how many seeds they had run.
     memory: BTreeMap<u32, Mean>,
@@ -113,7 +107,6 @@ struct Mean {
 impl Summary {
     pub(crate) fn add(&mut self, result: &SeedResult) {
         let sum = self.scenarios.entry(result.name.clone()).or_default();
-        sum.scenario_name.clone_from(&result.scenario_name);
         sum.seeds += 1;
         sum.failed += usize::from(result.failed.is_some());
         sum.calls += result.calls;
@@ -183,7 +176,7 @@ impl Summary {
     fn rare_lines(&self) -> String {
         let line = |what: &str, times| {
             let seeds = count_of(self.rare_seeds[what], "seed");
-            format!("{times} × {} in {seeds}", DESCRIPTIONS.current(what))
+            format!("{times} × {} in {seeds}", what)
         };
         list_by_frequency(&self.rare_events, line, "\n           ")
     }
@@ -207,16 +200,14 @@ impl Summary {
     pub(crate) fn print(&self, spent: Duration, earlier: usize) {
         let titles = COLUMNS.map(|(title, width, _)| format!("{title:>width$}"));
         println!("  {:<34} {}", "", titles.join(" "));
-        let mut sums: Vec<&ScenarioSum> = self.scenarios.values().collect();
-        sums.sort_by_key(|sum| &sum.scenario_name);
-        for sum in sums {
+        for (name, sum) in &self.scenarios {
             let values = COLUMNS.map(|(_, width, value)| format!("{:>width$}", value(sum)));
-            println!("  {:<34} {}", sum.scenario_name, values.join(" "));
+            println!("  {name:<34} {}", values.join(" "));
         }
         println!("{}", self.faults_and_calls());
         println!("  rare     {}", self.rare_lines());
         let never = self.rare_events.iter().filter(|(_, times)| **times == 0);
-        let never: Vec<&str> = never.map(|(what, _)| DESCRIPTIONS.current(what)).collect();
+        let never: Vec<&str> = never.map(|(what, _)| what.as_str()).collect();
         if !never.is_empty() {
             println!("  never    {}", never.join("\n           "));
         }
@@ -257,7 +248,7 @@ impl Summary {
         }
         println!("  inconclusive {}", by_frequency(&self.inconclusive, " × "));
         for (why, times) in &self.unsupported {
-            println!("  skipped  {times} × {}", DESCRIPTIONS.current(why));
+            println!("  skipped  {times} × {}", why);
         }
         // The first runs pay for what all share.
         let memory = self.memory.iter().filter(|(digits, _)| **digits > 0);
@@ -286,7 +277,7 @@ impl Summary {
 
 /// `12 crash, 3 heal`, the most frequent first, without those that never happened.
 fn by_frequency(times: &BTreeMap<String, u64>, of: &str) -> String {
-    let describe = |what: &str, count| format!("{count}{of}{}", DESCRIPTIONS.current(what));
+    let describe = |what: &str, count| format!("{count}{of}{}", what);
     list_by_frequency(times, describe, ", ")
 }
 

@@ -16,7 +16,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 use scenarios::client_group::parse_range;
 use scenarios::corpus::Failure;
 use scenarios::engine::EngineKind;
-use scenarios::names::original_scenario;
 use scenarios::{exploratory, page};
 use serde::Serialize;
 use sim::events::word_of;
@@ -50,13 +49,13 @@ pub(crate) struct Sweep {
     #[arg(long)]
     json: bool,
     /// Stop after the first failed seed
-    #[arg(long, alias = "until-broken")]
+    #[arg(long)]
     until_failure: bool,
     /// Append the results to this file, and skip the seeds that it already contains
     #[arg(long, value_name = "FILE")]
     resume: Option<PathBuf>,
     /// Time limit for one seed, in seconds
-    #[arg(long, alias = "patience", default_value_t = 120)]
+    #[arg(long, default_value_t = 120)]
     timeout: u64,
     /// Run only the seeds that inject one of these kinds of faults (see `list`)
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = clap::builder::PossibleValuesParser::new(KINDS), hide_possible_values = true, conflicts_with = "faults")]
@@ -83,13 +82,13 @@ fn fresh(count: u64) -> Range<u64> {
     from..from + count
 }
 
-/// The scenarios to run, by their original names, which identify them in results and progress files.
+/// The scenarios to run.
 fn names(engine: EngineKind, name: Option<&str>) -> Result<Vec<String>> {
     if let Some(name) = name {
         input::scenario(name, 0)?;
         return match engine.refuses(name) {
             Some(why) => bail!("cannot run {name} with {}: {why}", engine.name()),
-            None => Ok(vec![original_scenario(name)]),
+            None => Ok(vec![name.to_owned()]),
         };
     }
     let entries = exploratory::ALL.iter().filter(|entry| entry.name != exploratory::LONG);
@@ -97,7 +96,7 @@ fn names(engine: EngineKind, name: Option<&str>) -> Result<Vec<String>> {
     let names = entries.map(|entry| entry.name);
     let names = names.chain(beside_rocks.filter(|_| cfg!(feature = "rocks")));
     let names = names.filter(|name| engine.refuses(name).is_none());
-    Ok(names.map(original_scenario).collect())
+    Ok(names.map(str::to_owned).collect())
 }
 
 /// Whether a seed injects one of these kinds of faults.
@@ -144,7 +143,7 @@ impl Results {
     fn add(&mut self, engine: EngineKind, sweep: &Sweep, result: SeedResult) {
         self.summary.add(&result);
         // The maximum rates are those of the whole table. Any other mix of faults has its own.
-        if result.scenario_name == "swarm" && sweep.with.is_empty() && sweep.changes.options().is_empty() {
+        if result.name == "swarm" && sweep.with.is_empty() && sweep.changes.options().is_empty() {
             self.summary.add_to_rates(&result);
         }
         if sweep.json {
@@ -191,7 +190,7 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
             && names.contains(&result.name)
             && done.insert((result.name.clone(), result.seed))
         {
-            results.add(engine, sweep, result.with_current_names());
+            results.add(engine, sweep, result);
         }
     };
     let mut options = format!("--engine {}{}", engine.name(), sweep.changes.options());
@@ -257,7 +256,7 @@ pub(crate) fn sweep(engine: EngineKind, sweep: &Sweep) -> Result<bool> {
 }
 
 fn print_failure(engine: EngineKind, changes: &Changes, result: &SeedResult, failed: &Failed) {
-    let (name, seed) = (&result.scenario_name, result.seed);
+    let (name, seed) = (&result.name, result.seed);
     let word = if failed.violated { "violated" } else { "inconclusive" };
     println!(
         "  {name}, seed {seed} failed\n  {word} {}: {}",
@@ -279,10 +278,10 @@ fn write_page(engine: EngineKind, changes: &Changes, result: &SeedResult) {
     if result.hash.is_empty() {
         return;
     }
-    let path = page::default_path(&result.scenario_name, result.seed);
+    let path = page::default_path(&result.name, result.seed);
     let status = std::env::current_exe().and_then(|program| {
         Command::new(program)
-            .args(["--engine", engine.name(), "report", &result.scenario_name, "--seed"])
+            .args(["--engine", engine.name(), "report", &result.name, "--seed"])
             .arg(result.seed.to_string())
             .args(changes.arguments())
             .arg("--out")
@@ -297,40 +296,18 @@ fn write_page(engine: EngineKind, changes: &Changes, result: &SeedResult) {
     }
 }
 
-/// The last line of `--json`. Programs read it, so the keys are stable.
+/// The last line of `--json`.
 #[derive(Serialize)]
 struct JsonSummary<'a> {
-    first_broken: Option<FirstFailure<'a>>,
+    first_failure: Option<&'a SeedResult>,
     exceeded_rates: Vec<&'static str>,
     #[serde(flatten)]
     summary: &'a Summary,
 }
 
-#[derive(Serialize)]
-struct FirstFailure<'a> {
-    seed: u64,
-    law: &'a str,
-    property: &'a str,
-    broken: bool,
-    /// All properties that the run violates.
-    violations: &'a [String],
-    name: &'a str,
-    scenario_name: &'a str,
-}
-
-fn print_json(summary: &Summary, first: Option<&SeedResult>) {
-    let first = first.and_then(|result| Some((result, result.failed.as_ref()?)));
-    let first_broken = first.map(|(result, failed)| FirstFailure {
-        seed: result.seed,
-        law: &failed.original_name,
-        property: &failed.property,
-        broken: failed.violated,
-        violations: &result.violations,
-        name: &result.name,
-        scenario_name: &result.scenario_name,
-    });
+fn print_json(summary: &Summary, first_failure: Option<&SeedResult>) {
     let summary = JsonSummary {
-        first_broken,
+        first_failure,
         exceeded_rates: summary.exceeded_rates(),
         summary,
     };

@@ -14,7 +14,6 @@ use anyhow::{Context, Result, anyhow};
 use jepsen::report::Tally;
 use jepsen::verdict::{CheckResult, Verdict};
 use scenarios::engine::EngineKind;
-use scenarios::names::{PROPERTY_NAMES, current_scenario};
 use scenarios::run::{Coverage, describe};
 use scenarios::runner::run_under;
 use serde::{Deserialize, Serialize};
@@ -36,62 +35,49 @@ struct TallyKeys {
 /// A property that does not hold.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Failed {
-    #[serde(rename = "law")]
-    pub(crate) original_name: String,
-    /// The current name.
-    #[serde(default)]
     pub(crate) property: String,
     pub(crate) because: String,
     /// Whether it is violated; else it is inconclusive.
-    #[serde(rename = "broken")]
     pub(crate) violated: bool,
 }
 
 impl Failed {
     fn of(result: &CheckResult) -> Self {
         let (violated, because) = match &result.verdict {
-            Verdict::Broken { because, .. } => (true, because.clone()),
+            Verdict::Violated { because, .. } => (true, because.clone()),
             Verdict::Unknown { because } => (false, because.clone()),
             Verdict::Holds => (false, String::new()),
         };
         Self {
-            original_name: PROPERTY_NAMES.original(&result.law).into(),
-            property: String::new(),
+            property: result.property.clone(),
             because,
             violated,
         }
     }
 }
 
-/// The result of one seed. Programs read its JSON form, so the keys are stable.
+/// The result of one seed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SeedResult {
-    /// The original name of the scenario.
+    /// The name of the scenario.
     pub(crate) name: String,
-    /// Its current name.
-    #[serde(default)]
-    pub(crate) scenario_name: String,
     pub(crate) seed: u64,
     /// The first property that does not hold.
-    #[serde(rename = "fails")]
     pub(crate) failed: Option<Failed>,
     /// What the seed decided, if a property does not hold.
-    #[serde(rename = "roll", default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) scenario: Option<String>,
     pub(crate) calls: usize,
     #[serde(flatten, deserialize_with = "TallyKeys::deserialize")]
     pub(crate) by_outcome: Tally,
-    #[serde(rename = "blows")]
     pub(crate) harmful_faults: usize,
     /// Faults by kind.
     pub(crate) faults: BTreeMap<String, u64>,
     /// Faults that the engine doesn't have: why, and how many.
-    #[serde(rename = "left_out", default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) unsupported: BTreeMap<String, u64>,
-    #[serde(rename = "met")]
     pub(crate) coverage: Coverage,
     /// Rare events, and how often they happened.
-    #[serde(rename = "rare")]
     pub(crate) rare_events: BTreeMap<String, u64>,
     /// The rows of decision tables that applied.
     #[serde(default)]
@@ -102,14 +88,13 @@ pub(crate) struct SeedResult {
     /// Exemptions, and how often they applied.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) exemptions: BTreeMap<String, u64>,
-    /// The properties that are inconclusive, by their current names.
+    /// The properties that are inconclusive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inconclusive: Vec<String>,
-    /// The properties that are violated, by their current names.
+    /// The properties that are violated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) violations: Vec<String>,
     /// How long the cluster took to converge after the fault phase.
-    #[serde(rename = "whole_s")]
     pub(crate) converged_s: f64,
     pub(crate) lasted_s: f64,
     pub(crate) spent_s: f64,
@@ -118,17 +103,6 @@ pub(crate) struct SeedResult {
     pub(crate) memory_mib: Option<(u64, f64)>,
     /// Empty if the run did not end.
     pub(crate) hash: String,
-}
-
-impl SeedResult {
-    /// Derives the current names from the original ones, which are all that workers and older progress files provide.
-    pub(crate) fn with_current_names(mut self) -> Self {
-        self.scenario_name = current_scenario(&self.name);
-        if let Some(failed) = &mut self.failed {
-            failed.property = PROPERTY_NAMES.current(&failed.original_name).into();
-        }
-        self
-    }
 }
 
 /// A process that runs seeds.
@@ -203,20 +177,18 @@ impl Worker {
                 Ok(result)
             });
         let scenario = || self.changes.input(name, seed).ok().map(|it| describe(&it.scenario));
-        let result = result.unwrap_or_else(|error| SeedResult {
+        result.unwrap_or_else(|error| SeedResult {
             name: name.into(),
             seed,
             failed: Some(Failed {
-                original_name: PROPERTY_NAMES.original("run-completion").into(),
-                property: String::new(),
+                property: "run-completion".into(),
                 because: format!("{error:#}"),
                 violated: true,
             }),
             scenario: scenario(),
             spent_s: self.timeout.as_secs_f64(),
             ..SeedResult::default()
-        });
-        result.with_current_names()
+        })
     }
 }
 
@@ -243,13 +215,10 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
         }
         let properties = |has: fn(&Verdict) -> bool| {
             let results = run.results.iter().filter(|result| has(&result.verdict));
-            results
-                .map(|result| PROPERTY_NAMES.current(&result.law).into())
-                .collect()
+            results.map(|result| result.property.clone()).collect()
         };
         let result = SeedResult {
             name: name.into(),
-            scenario_name: String::new(),
             seed,
             failed: run.first_failure().map(Failed::of),
             scenario: (!run.passes()).then(|| run.describe_scenario()),
@@ -260,7 +229,7 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             unsupported: by_name(run.unsupported.iter().copied()),
             coverage: run.coverage,
             inconclusive: properties(|verdict| matches!(verdict, Verdict::Unknown { .. })),
-            violations: properties(|verdict| matches!(verdict, Verdict::Broken { .. })),
+            violations: properties(|verdict| matches!(verdict, Verdict::Violated { .. })),
             converged_s: run.converged_after.unwrap_or_default().as_secs_f64(),
             lasted_s: run.lasted.as_secs_f64(),
             spent_s: started.elapsed().as_secs_f64(),

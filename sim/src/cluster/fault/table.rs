@@ -1,6 +1,4 @@
 //! Every fault: its name, target and parameters with their textual form, what heals it, and how it is injected.
-//!
-//! In a fault with named fields, the target is the field `whom`: it is public, and a field cannot have an alias.
 
 use std::fmt;
 use std::time::Duration;
@@ -120,14 +118,14 @@ faults! { |cluster|
     /// Latency and jitter increase in both directions.
     SlowLink {
         /// The nodes at one end of the links.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Only the links to these nodes, if given.
         to: Option<Target> = "to {}",
         /// Added to the latency of every packet.
         delay: Duration = "by {}",
         /// The most that is added at random.
         jitter: Duration = "jitter {}",
-    } = "slow-link", healed by NETWORK => cluster.change_links(whom, to.as_ref(), |link| {
+    } = "slow-link", healed by NETWORK => cluster.change_links(target, to.as_ref(), |link| {
         link.latency += *delay;
         link.jitter += *jitter;
     });
@@ -135,40 +133,40 @@ faults! { |cluster|
     /// Links drop packets and reset connections at random.
     LossyLink {
         /// The nodes at one end of the links.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Packets lost, of a million. They are sent again; a connection dies of too many losses in a row.
         loss_ppm: u32 = "by {}ppm",
         /// Packets that reset their connection, of a million.
         reset_ppm: u32 = "resets {}ppm",
-    } = "lossy-link", healed by NETWORK => cluster.change_links(whom, None, |link| {
+    } = "lossy-link", healed by NETWORK => cluster.change_links(target, None, |link| {
         (link.loss, link.reset) = (probability(*loss_ppm), probability(*reset_ppm));
     });
 
     /// Links have limited bandwidth, and packets queue.
     NarrowLink {
         /// The nodes at one end of the links.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Bytes a second, in each direction of each link.
         per_second: u64 = "to {}Bps",
     } = "narrow-link", healed by NETWORK
-        => cluster.change_links(whom, None, |link| link.bandwidth = Some(*per_second));
+        => cluster.change_links(target, None, |link| link.bandwidth = Some(*per_second));
 
     /// All connections of a node share a limited bandwidth.
     Bottleneck {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Bytes a second, in each direction.
         per_second: u64 = "to {}Bps",
     } = "bottleneck", healed by NETWORK
-        => cluster.each(whom, |it| cluster.links().limit_bandwidth(it.host, *per_second));
+        => cluster.each(target, |it| cluster.links().limit_bandwidth(it.host, *per_second));
 
     /// Name lookups succeed after a delay.
     SlowDns {
         /// The nodes that look names up.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// The time of each lookup.
         by: Duration = "by {}",
-    } = "slow-dns", healed by NETWORK => cluster.each(whom, |it| cluster.links().delay_lookups(it.host, *by));
+    } = "slow-dns", healed by NETWORK => cluster.each(target, |it| cluster.links().delay_lookups(it.host, *by));
 
     /// Responses to clients are lost; requests still arrive.
     Mute(target: Target) = "mute", healed by NETWORK => cluster.each(target, |it| {
@@ -178,10 +176,10 @@ faults! { |cluster|
     /// Established connections are accepted after a delay.
     SlowAccept {
         /// The nodes that accept.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// From the handshake to the program.
         by: Duration = "by {}",
-    } = "slow-accept", healed by NETWORK => cluster.each(whom, |it| cluster.links().accept_late(it.host, *by));
+    } = "slow-accept", healed by NETWORK => cluster.each(target, |it| cluster.links().accept_late(it.host, *by));
 
     /// Readers, request bodies and connections exceed the node's limits.
     Overload(target: Target) = "overload", healed by NETWORK => cluster.each(target, |it| overload::overload(cluster, it));
@@ -199,30 +197,30 @@ faults! { |cluster|
     /// Every disk operation takes longer.
     SlowDisk {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Added to every operation.
         by: Duration = "by {}",
-    } = "slow-disk", healed by DISK => cluster.each(whom, |it| it.disk.change(|faults| faults.slow.by = *by));
+    } = "slow-disk", healed by DISK => cluster.each(target, |it| it.disk.change(|faults| faults.slow.by = *by));
 
     /// Disk operations stall at random.
     StallDisk {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Operations that stall, of a million.
         ppm: u32 = "{}ppm",
         /// For how long.
         by: Duration = "by {}",
-    } = "stall-disk", healed by DISK => cluster.each(whom, |it| it.disk.change(|faults| {
+    } = "stall-disk", healed by DISK => cluster.each(target, |it| it.disk.change(|faults| {
         (faults.slow.stall_chance, faults.slow.stall) = (probability(*ppm), *by);
     }));
 
     /// Disk reads fail at random; index reads, which are mostly cached, less often.
     FailRead {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Reads that fail, of a million.
         ppm: u32 = "{}ppm",
-    } = "fail-read", healed by DISK, MayStopNode => cluster.each(whom, |it| {
+    } = "fail-read", healed by DISK, MayStopNode => cluster.each(target, |it| {
         it.disk.change(|faults| faults.fail_read_chance = probability(*ppm));
         it.index.change(|faults| faults.fail_read_chance = probability(*ppm) / 1e3);
     });
@@ -230,10 +228,10 @@ faults! { |cluster|
     /// Disk writes fail at random, after a partial write.
     FailWrite {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Writes that fail, of a million.
         ppm: u32 = "{}ppm",
-    } = "fail-write", healed by DISK, MayStopNode => cluster.each(whom, |it| {
+    } = "fail-write", healed by DISK, MayStopNode => cluster.each(target, |it| {
         it.disk.change(|faults| faults.fail_write_chance = probability(*ppm));
         it.index.change(|faults| {
             faults.fail_write_chance = probability(*ppm);
@@ -244,10 +242,10 @@ faults! { |cluster|
     /// The machine loses power in the middle of a disk operation.
     DieInOperation {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// How many operations complete before.
         after: u32 = "after {}",
-    } = "die-in-operation", healed by DISK => cluster.each(whom, |it| cluster.lose_power_in_operation(it.id, *after));
+    } = "die-in-operation", healed by DISK => cluster.each(target, |it| cluster.lose_power_in_operation(it.id, *after));
 
     /// Writes and index flushes fail with a full disk.
     FullDisk(target: Target) = "full-disk", healed by DISK, MayStopNode => cluster.each(target, |it| {
@@ -258,18 +256,18 @@ faults! { |cluster|
     /// Other files fill the disk, up to a given amount of free space.
     FillDisk {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// What stays free.
         free_mib: u64 = "to {}MiB",
-    } = "fill-disk", healed by DISK => cluster.each(whom, |it| it.disk.fill(free_mib << 20));
+    } = "fill-disk", healed by DISK => cluster.each(target, |it| it.disk.fill(free_mib << 20));
 
     /// Syncs fail.
     FailSync {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Only the next one.
         once: bool = "once",
-    } = "fail-sync", healed by DISK, MayStopNode => cluster.each(whom, |it| it.disk.change(|faults| {
+    } = "fail-sync", healed by DISK, MayStopNode => cluster.each(target, |it| it.disk.change(|faults| {
         faults.fail_sync = if *once { FailSync::Once } else { FailSync::ForGood };
     }));
 
@@ -289,10 +287,10 @@ faults! { |cluster|
     /// A journal write is misdirected to another offset of the file.
     AstrayWrite {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Whether it also lands where it should.
         twice: bool = "twice",
-    } = "astray-write", healed by DISK, DamagesData => cluster.each(whom, |it| {
+    } = "astray-write", healed by DISK, DamagesData => cluster.each(target, |it| {
         let astray = MisdirectedWrite { folder: JOURNAL.into(), twice: *twice };
         it.disk.change(|faults| faults.astray = Some(astray));
     });
@@ -316,20 +314,20 @@ faults! { |cluster|
     /// The disk has an IOPS limit.
     LimitDisk {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Operations a second.
         per_second: u32 = "to {}iops",
     } = "limit-disk", healed by DISK
-        => cluster.each(whom, |it| it.disk.change(|faults| faults.per_second = Some(*per_second)));
+        => cluster.each(target, |it| it.disk.change(|faults| faults.per_second = Some(*per_second)));
 
     /// Index flushes take longer, so a crash loses more of the index.
     SlowIndexFlush {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Added to every flush.
         by: Duration = "by {}",
     } = "slow-index-flush", healed by DISK
-        => cluster.each(whom, |it| it.index.change(|faults| faults.slow_flush = *by));
+        => cluster.each(target, |it| it.index.change(|faults| faults.slow_flush = *by));
 
     // Members.
 
@@ -402,20 +400,20 @@ faults! { |cluster|
     /// An operator removes a node, and its machine becomes spare.
     Shrink {
         /// The node.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Whether its machine is gone before.
         lost: bool = "lost",
     } = "shrink", healed by NOTHING, Procedure
-        => cluster.operator().queue("remove a node", |it| membership::shrink(it, whom.clone(), *lost));
+        => cluster.operator().queue("remove a node", |it| membership::shrink(it, target.clone(), *lost));
 
     /// A node loses its disk, and is replaced.
     ReplaceNode {
         /// The node.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Whether it is first started as a bootstrap node without `cluster.routes`.
         without_routes: bool = "without-routes",
     } = "replace-node", healed by NOTHING, Procedure
-        => cluster.operator().queue("replace a node", |it| membership::replace_node(it, whom.clone(), *without_routes));
+        => cluster.operator().queue("replace a node", |it| membership::replace_node(it, target.clone(), *without_routes));
 
     /// A node loses its index, or any journal bit flips. It is repaired, or rebuilt from its peers.
     RebuildNode(target: Target) = "rebuild-node", healed by NOTHING, Procedure
@@ -611,11 +609,11 @@ faults! { |cluster|
     /// A node misses writes to all groups, and must catch up behind a bottleneck.
     SlowCatchUp {
         /// The node.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Bytes a second of the bottleneck.
         per_second: u64 = "at {}Bps",
     } = "slow-catch-up", healed by NOTHING, Procedure
-        => cluster.operator().queue("catch up over a slow link", |it| slow_network::slow_catch_up(it, whom.clone(), *per_second));
+        => cluster.operator().queue("catch up over a slow link", |it| slow_network::slow_catch_up(it, target.clone(), *per_second));
 
     /// All nodes restart while name lookups are slow, and must accept writes again.
     RestartWithSlowDns {
@@ -653,18 +651,18 @@ faults! { |cluster|
     /// The wall clock has a fixed offset.
     ClockSkew {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Milliseconds ahead of the true time; negative: behind.
         by_ms: i64 = "by {}ms",
-    } = "clock-skew", healed by CLOCK => cluster.each(whom, |it| it.clock.skew(*by_ms));
+    } = "clock-skew", healed by CLOCK => cluster.each(target, |it| it.clock.skew(*by_ms));
 
     /// The clocks run fast or slow; the monotonic clock by at most 1 %.
     ClockDrift {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Parts in a million too fast; negative: too slow.
         ppm: i64 = "by {}ppm",
-    } = "clock-drift", healed by CLOCK => cluster.each(whom, |it| {
+    } = "clock-drift", healed by CLOCK => cluster.each(target, |it| {
         it.clock.drift(*ppm);
         cluster.engine().set_drift(it.host, (*ppm).clamp(-10_000, 10_000));
     });
@@ -672,10 +670,10 @@ faults! { |cluster|
     /// The wall clock jumps forward or back.
     ClockJump {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Milliseconds, forward or back.
         by_ms: i64 = "by {}ms",
-    } = "clock-jump", healed by CLOCK => cluster.each(whom, |it| it.clock.jump(*by_ms));
+    } = "clock-jump", healed by CLOCK => cluster.each(target, |it| it.clock.jump(*by_ms));
 
     // The cold store.
 
@@ -685,15 +683,15 @@ faults! { |cluster|
     /// The object store rejects the credentials of a node.
     RevokeStore {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Whether they can still read and list.
         only_writes: bool = "only-writes",
-    } = "revoke-store", healed by COLD_STORE => cluster.each(whom, |it| it.store_access.revoke(*only_writes));
+    } = "revoke-store", healed by COLD_STORE => cluster.each(target, |it| it.store_access.revoke(*only_writes));
 
     /// The object store denies some kinds of requests, as the policy of an S3 bucket may.
     DenyStore {
         /// The nodes.
-        whom: Target = "{}",
+        target: Target = "{}",
         /// Uploads.
         puts: bool = "puts",
         /// Reads.
@@ -702,7 +700,7 @@ faults! { |cluster|
         lists: bool = "lists",
         /// Deletions.
         deletes: bool = "deletes",
-    } = "deny-store", healed by COLD_STORE => cluster.each(whom, |it| {
+    } = "deny-store", healed by COLD_STORE => cluster.each(target, |it| {
         it.store_access.deny(Denied { puts: *puts, gets: *gets, lists: *lists, deletes: *deletes });
     });
 

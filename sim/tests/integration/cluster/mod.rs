@@ -88,7 +88,7 @@ fn append_survives(seed: u64, nodes: u32, fault: Fault) -> (String, u64) {
             assert_eq!(call(&client, "POST", last, &[TEXT], "more").await.status(), 204);
             let read = call(&client, "GET", &format!("{first}?offset=-1"), &[TEXT], "").await;
             assert_eq!((read.status().as_u16(), &read.body()[..]), (200, &b"once more"[..]));
-            assert_eq!(cluster.broken(), None);
+            assert_eq!(cluster.violated(), None);
             let (observations, confirmed) = cluster.observations();
             assert!(observations > 50 && confirmed > 0, "{observations}, {confirmed}");
         }

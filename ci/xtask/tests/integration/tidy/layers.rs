@@ -164,8 +164,7 @@ impl<'a> Crate<'a> {
         for (file, module) in files {
             let steps = file.trim_end_matches(".rs").split('/');
             let path: ItemPath = steps.filter(|step| *step != "mod").map(str::to_owned).collect();
-            // `compat` has only aliases of earlier names, which each module re-exports.
-            if !["lib", "main", "bin", "compat"].contains(&&*path[0]) && !path.iter().any(|step| step == "tests") {
+            if !["lib", "main", "bin"].contains(&&*path[0]) && !path.iter().any(|step| step == "tests") {
                 modules.insert(path, module);
             }
         }

@@ -45,10 +45,10 @@ pub(crate) async fn impair_leader(operator: Operator) -> Outcome {
         true => "no access to the object store",
         false => "a slow disk",
     };
-    let whom = Target::Nodes(nodes.clone());
+    let target = Target::Nodes(nodes.clone());
     operator.perform(match lacks_store {
-        true => Fault::RevokeStore { whom, only_writes },
-        false => Fault::SlowDisk { whom, by: delay },
+        true => Fault::RevokeStore { target, only_writes },
+        false => Fault::SlowDisk { target, by: delay },
     });
     let unready = || {
         let is_unready = |id: &u32| operator.unready_reasons(*id) != Some(Vec::new());

@@ -41,9 +41,9 @@ pub(crate) async fn slow_catch_up(operator: Operator, target: Target, per_second
     operator.sleep(operator.settings().index.flush_interval * 2).await;
 
     let marks = operator.state().applied_marks.clone();
-    let whom = Target::node(id);
+    let target = Target::node(id);
     let per_second = per_second.max(per_second_of_others * 2);
-    operator.perform(Fault::Bottleneck { whom, per_second });
+    operator.perform(Fault::Bottleneck { target, per_second });
     operator.machine(id).state().is_held = false;
     operator.boot(id);
     let within = Duration::from_secs(2 * BACKLOG_SECONDS) + operator.settings().raft.election_max * SLACK_ELECTIONS;
@@ -76,8 +76,8 @@ async fn write_backlog(cluster: &Cluster, through: u32, group: u32, appends: u64
 pub(crate) async fn restart_with_slow_dns(operator: Operator, by: Duration) -> Outcome {
     operator.quiesce().await;
     let nodes = operator.deployed();
-    let whom = Target::Nodes(nodes.clone());
-    operator.perform(Fault::SlowDns { whom, by });
+    let target = Target::Nodes(nodes.clone());
+    operator.perform(Fault::SlowDns { target, by });
     nodes.iter().for_each(|id| operator.kill_somehow(*id));
     nodes.iter().for_each(|id| operator.boot(*id));
     // One lookup for the probe of its own address, and one for its peers.

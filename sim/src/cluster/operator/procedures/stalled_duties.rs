@@ -25,7 +25,7 @@ pub(crate) async fn stall_duties(operator: Operator) -> Outcome {
     require(period <= PERIOD_MAX, "the period of the duty is too long")?;
     operator.quiesce().await;
     operator.perform(Fault::DenyStore {
-        whom: Target::Nodes(operator.deployed()),
+        target: Target::Nodes(operator.deployed()),
         // That stalls tiering too.
         puts: duty == Duty::Backup,
         gets: false,
