@@ -22,7 +22,10 @@ use crate::{
     Failure,
     cli::{AT_HELP, ConfirmArgs, Replay},
     log::{self, Notice},
-    print, print_json, s3,
+    print, print_json,
+    restore_progress::{ProgressReport, until_signal},
+    s3,
+    scratch::{ScratchDirectory, exists, open_scratch},
     serve::{CLOSE_TIMEOUT, StopSignals, open_index},
     settings::{ConfigArgs, start_log},
     units::{counted, past_time_ms},
@@ -123,77 +126,6 @@ impl ReplayArgs {
         };
         rt::block_on_and_shut_down(running, CLOSE_TIMEOUT).map_err(Failure::failed)?
     }
-}
-
-/// Fails after a stop signal, so that the caller can clean up.
-async fn until_signal<T>(work: impl Future<Output = Result<T, Failure>>, message: &str) -> Result<T, Failure> {
-    let mut stop = StopSignals::new().map_err(Failure::refused)?;
-    let interrupted = async {
-        stop.recv().await;
-        Err(Failure::failed(message))
-    };
-    rt::race(Box::pin(work), interrupted).await.into_inner()
-}
-
-/// Ends the process after a stop signal. For the time of a question, which blocks the thread of [`until_signal`].
-#[expect(
-    clippy::disallowed_methods,
-    reason = "nothing can interrupt a read from the terminal"
-)]
-async fn exit_on_signal(mut stop: StopSignals) {
-    stop.recv().await;
-    std::process::exit(1);
-}
-
-/// A directory that is removed when this is dropped: it holds stream data.
-struct ScratchDirectory(PathBuf);
-
-impl ScratchDirectory {
-    /// Without a path, it is in the system's temporary directory.
-    fn new(path: Option<PathBuf>) -> Result<Self, Failure> {
-        let temporary = || std::env::temp_dir().join(format!("holdfast-backup-{:016x}", rt::random_u64()));
-        let path = path.unwrap_or_else(temporary);
-        if exists(&path) {
-            let message = format!(
-                "scratch directory {} already exists; specify a new path",
-                path.display()
-            );
-            return Err(Failure::refused(message));
-        }
-        Ok(Self(path))
-    }
-
-    /// A restore that is rehearsed here.
-    fn request(&self, config: &Config, target: Target, accepts_loss: bool) -> Request {
-        let (config, path) = (config.clone(), self.0.clone());
-        let open = move || {
-            // Frees the space of the previous replay, or of an interrupted restore.
-            remove(&path);
-            let opened = open_scratch(&config, &path.join(format!("{:016x}", rt::random_u64())));
-            opened.map_err(|failure| io::Error::other(failure.message))
-        };
-        Request {
-            target,
-            now_ms: SystemClock.now_ms(),
-            scratch: Box::new(open),
-            accepts_loss,
-            keeps_all: false,
-        }
-    }
-}
-
-impl Drop for ScratchDirectory {
-    fn drop(&mut self) {
-        remove(&self.0);
-    }
-}
-
-pub(crate) fn open_scratch(config: &Config, path: &Path) -> Result<Scratch, Failure> {
-    Ok(Scratch {
-        disk: Arc::new(LocalDisk::open(path).map_err(Failure::refused)?),
-        index: Arc::new(open_index(config, &path.join("index"))?),
-        clock: Arc::new(SystemClock),
-    })
 }
 
 impl BackupSource {
@@ -355,24 +287,6 @@ pub(crate) fn verify(args: VerifyArgs) -> Result<(), Failure> {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "asked before there is a disk")]
-pub(crate) fn exists(path: &Path) -> bool {
-    path.exists()
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the whole folder belongs to this process, and its disk is closed"
-)]
-fn remove(scratch: &Path) {
-    if exists(scratch)
-        && let Err(error) = fs::remove_dir_all(scratch)
-    {
-        let message = format!("failed to remove the scratch directory {}: {error}", scratch.display());
-        Notice::new(Level::WARN, "scratch_left", message).print();
-    }
-}
-
 fn print_result(verified: &Verified) -> Result<(), Failure> {
     print(&verified.found)?;
     for stream in &verified.streams {
@@ -403,72 +317,4 @@ fn print_result(verified: &Verified) -> Result<(), Failure> {
         print("The backup is complete and can be restored.")?;
     }
     Ok(())
-}
-
-/// Reports progress on standard error: on a terminal in one line that is overwritten.
-#[derive(Default)]
-pub(crate) struct ProgressReport {
-    /// The last step reported, and how much of it was done.
-    last: Option<(String, u64)>,
-    confirm: ConfirmArgs,
-    /// The directory of a rehearsal.
-    scratch: Option<PathBuf>,
-}
-
-impl ProgressReport {
-    /// For a command that fences a cluster.
-    pub(crate) fn asking(confirm: ConfirmArgs) -> Self {
-        Self {
-            confirm,
-            ..Self::default()
-        }
-    }
-}
-
-impl Progress for ProgressReport {
-    fn confirm(&mut self, plan: &dyn Display) -> bool {
-        // The rehearsal is over, and Ctrl-C at the question would leave its data behind.
-        if let Some(scratch) = &self.scratch {
-            remove(scratch);
-        }
-        let mut io = crate::standard_streams();
-        // The command prints the same as its result.
-        if self.confirm.yes {
-            return true;
-        }
-        // Not as steps, of which only the first are shown: the warnings follow a line for each group.
-        let _ = writeln!(io.stderr, "{plan}");
-        let summary = "replace the cluster by this state; its other data directories can never be started again".into();
-        let steps = Vec::new();
-        // Only a restore has replaced the default handling of signals.
-        let stop = self.scratch.as_ref().and_then(|_| StopSignals::new().ok());
-        let watcher = stop.map(|stop| rt::spawn("exit on signal", exit_on_signal(stop)));
-        let is_approved = self.confirm.approve(&Plan { summary, steps }, &mut io).is_ok();
-        if let Some(watcher) = watcher {
-            watcher.abort();
-        }
-        is_approved
-    }
-
-    fn step(&mut self, what: &str, done: u64, of: u64) {
-        let last_done = self
-            .last
-            .as_ref()
-            .filter(|(step, _)| step == what)
-            .map(|(_, done)| *done);
-        if last_done == Some(done) {
-            return;
-        }
-        self.last = Some((what.to_owned(), done));
-        let mut stderr = io::stderr();
-        if stderr.is_terminal() && !log::is_json() {
-            let end = if done >= of { "\n" } else { "" };
-            // The work doesn't depend on its report.
-            let _ = write!(stderr, "\r{what}: {done} of {of}{end}").and_then(|()| stderr.flush());
-        } else if done >= of || last_done.is_none_or(|last| last * 4 / of < done * 4 / of && of > 16) {
-            // A log gets the start, the end, and each quarter of a long step.
-            let message = format!("{what}: {done} of {of}");
-            Notice::new(Level::INFO, "progress", &message).print_as(message);
-        }
-    }
 }

@@ -18,7 +18,7 @@ use node::{
         protection::{self, ProtectionError},
         quarantine,
     },
-    config::{AccessMode, Config, LogFormat},
+    config::{AccessMode, Config, LogOutput},
 };
 use rustix::{
     fs::{Access, access},
@@ -49,7 +49,7 @@ pub(crate) fn check(args: CheckArgs) -> Result<(), Failure> {
     check_default_file(args.file.as_deref())?;
     let checked = args.settings.or_file(args.file).read();
     // `log.format` is for the node's log, not for this command.
-    log::set_format(LogFormat::Text);
+    log::set_format(LogOutput::Text);
     let checked = checked?;
     let warn = |warning: &dyn std::fmt::Display| Notice::new(Level::WARN, settings::WARNING, warning).print();
     checked.warnings.iter().for_each(|warning| warn(warning));

@@ -4,11 +4,12 @@
 //! configuration is wrong. `cli` has those of `holdfast stream`.
 
 mod access;
+mod ambiguous_flags;
 mod backup;
 mod check;
 mod cli;
 mod crypto;
-mod damage;
+mod damaged_directory;
 mod demo;
 mod encoding;
 mod escaping;
@@ -24,15 +25,16 @@ mod pem;
 mod privacy;
 #[cfg(target_os = "linux")]
 mod process;
-mod readings;
+mod quarantine;
 mod reconfigure;
 mod recover;
 mod reload;
-mod remains;
 mod resources;
 mod restart;
+mod restore_progress;
 mod s3;
 mod salvage;
+mod scratch;
 mod serve;
 mod settings;
 mod text_file;
@@ -216,7 +218,7 @@ fn print_json(value: &impl serde::Serialize) -> Result<(), Failure> {
 
 fn main() -> ExitCode {
     log::install_panic_hook();
-    settings::detect_log_format();
+    settings::detect_log_output();
     let code = match parse() {
         Ok(cli) => run(cli.command),
         Err(error) => report_usage(&error),
@@ -228,7 +230,7 @@ fn main() -> ExitCode {
 fn parse() -> Result<Cli, clap::Error> {
     let mut command = help::command();
     let matches = command.try_get_matches_from_mut(std::env::args_os())?;
-    readings::print(&command, &matches);
+    ambiguous_flags::print(&command, &matches);
     Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 

@@ -17,13 +17,15 @@ use storage::{index::Index, local::LocalDisk};
 
 use crate::{
     Failure,
-    backup::{ProgressReport, exists, read_quietly},
+    backup::read_quietly,
     cli::ConfirmArgs,
+    damaged_directory::{Remains, read_index},
     no_runtime,
     ownership::Handover,
     print, print_json,
-    remains::{Remains, read_index},
+    restore_progress::ProgressReport,
     s3,
+    scratch::exists,
     serve::{CLOSE_TIMEOUT, open_even_if_corrupt},
     settings::{ConfigArgs, start_log},
     tls,

@@ -20,12 +20,14 @@ use tracing::Level;
 
 use crate::{
     Failure,
-    backup::{ProgressReport, exists, read_quietly},
+    backup::read_quietly,
     cli,
+    damaged_directory::Remains,
     log::Notice,
     no_runtime,
-    remains::Remains,
+    restore_progress::ProgressReport,
     s3,
+    scratch::exists,
     serve::CLOSE_TIMEOUT,
     settings::{ConfigArgs, start_log},
 };
@@ -51,7 +53,7 @@ pub(crate) fn salvage(args: SalvageArgs) -> Result<(), Failure> {
         let examined = Examined {
             config,
             disk: Arc::new(LocalDisk::open_read_only(directory).map_err(Failure::refused)?),
-            // Unused: a salvage reads the index through `remains`.
+            // Unused: a salvage reads the index through `damaged_directory`.
             index: Arc::new(MemoryIndex::new()),
             other_files: &remains,
             cold: match config.cold.backend {

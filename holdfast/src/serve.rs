@@ -30,9 +30,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::Level;
 
 use crate::{
-    Failure, access, damage, files,
+    Failure, access, files,
     log::Notice,
-    no_runtime, privacy,
+    no_runtime, privacy, quarantine,
     reconfigure::Reloader,
     resources::Resources,
     restart::{self, NextStart},
@@ -254,7 +254,7 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
     let folder = Path::new(&config.server.data_dir);
     // First of all, for it locks the folder.
     let disk: Arc<dyn Disk> = Arc::new(LocalDisk::open(folder).map_err(Failure::refused)?);
-    damage::set_aside(&disk, folder).await?;
+    quarantine::set_aside(&disk, folder).await?;
     let (encryption, rng) = (connections.encryption.clone(), RngSource::from_os());
     let starting = async {
         // RocksDB writes when it is opened, so whatever else can fail comes first.
@@ -280,7 +280,7 @@ async fn start(config: &Config, connections: ConnectionRules) -> Result<Option<N
             failure,
             is_damage: true,
         }) => {
-            damage::quarantine(failure, request_quarantine(config, disk, encryption, &rng)).await?;
+            quarantine::request(failure, request_quarantine(config, disk, encryption, &rng)).await?;
             Ok(None)
         }
         Err(NotStarted { failure, .. }) => Err(failure),

@@ -9,7 +9,7 @@ use std::{
 
 use clap::Args;
 use node::config::{
-    AccessMode, Checked, Config, ConfigProblem, HOW_TO_OPEN, Location, LogFormat, Overrides, SECRET_FILE_PREFIX,
+    AccessMode, Checked, Config, ConfigProblem, HOW_TO_OPEN, Location, LogOutput, Overrides, SECRET_FILE_PREFIX,
     URSULA_PREFIXES,
 };
 use tracing_subscriber::filter::{EnvFilter, LevelFilter};
@@ -175,19 +175,19 @@ pub(crate) fn start_log(checked: &Checked) -> Result<(), Failure> {
 }
 
 /// The configuration in effect: defaults, then the file, then the environment, then flags.
-fn read(file: Option<&Path>, overrides: &Overrides, set_log_format: fn(LogFormat)) -> Result<Checked, Failure> {
+fn read(file: Option<&Path>, overrides: &Overrides, set_log_output: fn(LogOutput)) -> Result<Checked, Failure> {
     let read = |file: &Path| {
         text_file::read(file).map_err(|error| Failure::refused(format!("{} cannot be read: {error}", file.display())))
     };
     let text = file.map(read).transpose()?;
     let mut checked = Config::read(text.as_deref(), variables()?, overrides).map_err(|refused| {
-        set_log_format(refused.log_format);
+        set_log_output(refused.log_output);
         let problems = refused.problems.iter().map(ConfigProblem::to_string);
         let lines: Vec<String> = problems.map(|line| format!("  {line}")).collect();
         let name = file.map_or_else(|| "the configuration".to_owned(), |file| file.display().to_string());
         Failure::refused(format!("{name} is invalid:\n{}", lines.join("\n")))
     })?;
-    set_log_format(checked.config.log.format);
+    set_log_output(checked.config.log.format);
     paths::resolve(&mut checked, file)?;
     for (name, replacement) in FOREIGN_VARIABLES {
         checked.warnings.extend(variable(name).map(|_| ConfigProblem {
@@ -268,9 +268,9 @@ fn filter_of_rust_log(directives: &str) -> Option<String> {
 
 /// Takes the log format from the environment, for messages before the configuration is read.
 #[expect(clippy::disallowed_methods, reason = "the only module that reads the environment")]
-pub(crate) fn detect_log_format() {
+pub(crate) fn detect_log_output() {
     if env::var("HOLDFAST_LOG_FORMAT").is_ok_and(|format| format.trim().eq_ignore_ascii_case("json")) {
-        log::set_format(LogFormat::Json);
+        log::set_format(LogOutput::Json);
     }
 }
 

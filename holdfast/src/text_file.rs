@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use tracing::Level;
 
-use crate::{encoding::wide_encoding, log::Notice, readings::WARNING};
+use crate::{ambiguous_flags::WARNING, encoding::wide_encoding, log::Notice};
 
 /// The text of a file, as [`decode`] returns it.
 #[expect(clippy::disallowed_methods, reason = "a file that the user names")]

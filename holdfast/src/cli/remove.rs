@@ -11,8 +11,8 @@ use node_transfer::{
 use serde_json::json;
 
 use super::{
-    ConfirmArgs, IoStreams, STREAM_HELP, client::Server, confirm, console::StandardError, failure::Failure, manage,
-    target, units::counted,
+    ConfirmArgs, IoStreams, STREAM_HELP, client::Server, confirm, failure::Failure, manage,
+    standard_error::StandardError, target, units::counted,
 };
 
 const DELETES_IN_FLIGHT: usize = 16;

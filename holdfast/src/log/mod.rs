@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use node::config::{Log, LogFormat};
+use node::config::{Log, LogOutput};
 use node_transfer::text::escape_bidi;
 use queue::LineQueue;
 use serde_json::{Value, json};
@@ -43,8 +43,8 @@ pub(crate) fn dropped() -> u64 {
     STDERR.dropped()
 }
 
-pub(crate) fn set_format(format: LogFormat) {
-    IS_JSON.store(format == LogFormat::Json, Ordering::Relaxed);
+pub(crate) fn set_format(format: LogOutput) {
+    IS_JSON.store(format == LogOutput::Json, Ordering::Relaxed);
 }
 
 pub(crate) fn is_json() -> bool {
@@ -166,8 +166,8 @@ pub(crate) fn start(log: &Log) -> Result<(), FilterError> {
         .log_internal_errors(false)
         .with_writer(|| Escaping(LineWriter));
     match log.format {
-        LogFormat::Text => builder.with_ansi(io::stderr().is_terminal()).init(),
-        LogFormat::Json => builder.json().init(),
+        LogOutput::Text => builder.with_ansi(io::stderr().is_terminal()).init(),
+        LogOutput::Json => builder.json().init(),
     }
     Ok(())
 }

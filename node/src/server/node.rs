@@ -61,13 +61,13 @@ impl Node {
     ///
     /// # Errors
     /// When there is none, or that cannot be confirmed; see [`ReadError`].
-    pub fn look<'a>(
+    pub fn current_row<'a>(
         &'a self,
         stream: &'a StreamName,
         local: bool,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<Arc<StreamRow>, ReadError>> {
-        Box::pin(self.service.reader.look(stream, local, deadline))
+        Box::pin(self.service.reader.current_row(stream, local, deadline))
     }
 
     /// The node as it is now.

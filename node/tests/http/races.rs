@@ -43,7 +43,7 @@ fn deadline() -> Instant {
 async fn row(server: &Server, path: &str) -> Arc<StreamRow> {
     server
         .node
-        .look(&name(path), false, deadline())
+        .current_row(&name(path), false, deadline())
         .await
         .expect("a stream")
 }

@@ -10,8 +10,8 @@ use serde_json::Value;
 use sim::cluster::Exemption;
 
 use super::client::{Call, Client, EventStream};
+use super::followed::{Selection, Start, Subscription};
 use super::records::{FORKS, LEN_MIN, PERMANENT, RECREATED, ROOMS};
-use super::subscription::{Selection, Start, Subscription};
 use super::violation::{CheckError, CheckResult, FOLLOW};
 use crate::fault_scope::may_delay_reads;
 

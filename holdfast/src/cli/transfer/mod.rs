@@ -12,7 +12,7 @@ use net::clock::SystemClock;
 use node_transfer::{DEFAULT_JOBS, Failure, Notice, Selection, Transfer};
 use serde_json::json;
 
-use super::{IoStreams, client::Server, console::StandardError, units};
+use super::{IoStreams, client::Server, standard_error::StandardError, units};
 pub(crate) use archive::{ExportArgs, ImportArgs};
 pub(super) use copy::CopyArgs;
 pub(crate) use salvage::save_salvaged;

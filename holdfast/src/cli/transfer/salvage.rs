@@ -8,7 +8,7 @@ use node_transfer::{Failure, Selection, Transfer, backup::Undo};
 use storage::disk::Disk;
 
 use super::{summarize, target};
-use crate::cli::{IoStreams, console::StandardError};
+use crate::cli::{IoStreams, standard_error::StandardError};
 
 /// Writes the intact streams to an archive, and then names what it lacks.
 ///

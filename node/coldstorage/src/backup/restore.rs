@@ -16,7 +16,7 @@
 //! | `guard` | keeps empty nodes from bootstrapping a new cluster over their backup |
 //! | `later`, `registers` | find what a rollback must not undo; write it to the restored groups |
 //! | `lifetimes` | restarts TTLs, and finds what expires at once |
-//! | `history` | a replayed backup, with what was deleted on the way |
+//! | `replayed` | a replayed backup, with what was deleted on the way |
 //! | `offline` | groups that run without a node |
 //! | `protection` | whether a backup is protected, and its latest revocations |
 //! | `progress` | reports to the operator |
@@ -38,7 +38,6 @@ mod error;
 mod extract;
 mod found;
 mod guard;
-mod history;
 mod later;
 mod lifetimes;
 pub mod offline;
@@ -48,6 +47,7 @@ mod reader;
 mod registers;
 mod rehearsal;
 mod replay;
+mod replayed;
 mod request;
 mod states;
 mod timeline;
@@ -72,12 +72,12 @@ pub use deletions::Deletions;
 pub use error::RestoreError;
 pub use extract::Extraction;
 pub use found::{Found, Target, timestamp};
-pub use history::{Deletion, DeletionKind, History, Keep, PastCursor, PastStream};
 pub use progress::Progress;
 pub use protection::{is_protected, latest_revocations};
 pub(crate) use reader::Heads;
 pub use reader::{BackupReader, GroupFound};
 pub use replay::{FilledGroups, last_object_term, replay_as_leader, replay_backup};
+pub use replayed::{Deletion, DeletionKind, History, Keep, PastCursor, PastStream};
 pub use request::Request;
 pub use states::backup_states;
 pub use verify::{Checked, ForkFound, Scratch, StreamFound, Verified, verify};

@@ -9,8 +9,8 @@
 //! whole history.
 
 mod check;
-mod history;
 mod progress;
+mod restorable_period;
 mod shutdown;
 mod throttle;
 

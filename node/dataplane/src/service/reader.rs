@@ -245,7 +245,7 @@ impl Reader {
         let mut local = query.local;
         loop {
             let found = if renews {
-                self.used(&query.stream, local, query.deadline).await
+                self.row_to_read(&query.stream, local, query.deadline).await
             } else {
                 let found = self.row(&query.stream, local, query.deadline).await;
                 found.map(|(view, row, _)| (view, row))
@@ -337,7 +337,7 @@ impl Reader {
     ///
     /// # Errors
     /// When there is none; see [`ReadError`].
-    pub(super) async fn used(
+    pub(super) async fn row_to_read(
         self: &Arc<Self>,
         stream: &StreamName,
         local: bool,
@@ -356,7 +356,12 @@ impl Reader {
     ///
     /// # Errors
     /// When there is none; see [`ReadError`].
-    pub async fn look(&self, stream: &StreamName, local: bool, deadline: Instant) -> Result<Arc<StreamRow>, ReadError> {
+    pub async fn current_row(
+        &self,
+        stream: &StreamName,
+        local: bool,
+        deadline: Instant,
+    ) -> Result<Arc<StreamRow>, ReadError> {
         let (_, row, _) = self.row(stream, local, deadline).await?;
         Ok(row)
     }

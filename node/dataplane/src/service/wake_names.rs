@@ -73,7 +73,7 @@ impl Reader {
     }
 
     async fn exists(&self, stream: &StreamName, deadline: Instant) -> Result<bool, ReadError> {
-        match self.look(stream, false, deadline).await {
+        match self.current_row(stream, false, deadline).await {
             Err(ReadError::NotFound | ReadError::Gone) => Ok(false),
             found => found.map(|_| true),
         }

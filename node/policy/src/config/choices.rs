@@ -133,7 +133,7 @@ pub enum S3Encryption {
 
 /// The format of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogFormat {
+pub enum LogOutput {
     /// For people.
     Text,
     /// One JSON object per line.

@@ -41,7 +41,7 @@ use draft::Draft;
 use node_model::stream::LOG_FORMAT;
 
 pub use choices::{
-    CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
+    CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogOutput, NodeRole, OnSnapshot, PlainConnections,
     ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
 };
 pub use class::{ACCESS_REQUIRED, AUTHENTICATES_PEERS, is_conflict, shared_duration};
@@ -167,7 +167,7 @@ pub struct Refused {
     /// All errors, in the order of the sources.
     pub problems: Vec<ConfigProblem>,
     /// The log format to report them in, as far as it could be read.
-    pub log_format: LogFormat,
+    pub log_output: LogOutput,
 }
 
 impl Config {
@@ -201,8 +201,8 @@ impl Config {
             ..
         } = draft;
         if !problems.is_empty() {
-            let log_format = config.log.format;
-            return Err(Refused { problems, log_format });
+            let log_output = config.log.format;
+            return Err(Refused { problems, log_output });
         }
         warnings.sort_by_key(|warning| match warning.location {
             Location::Line(line) => line,

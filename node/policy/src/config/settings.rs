@@ -12,7 +12,7 @@ use node_model::stream::LOG_FORMAT;
 use super::{
     BACKUP_RETENTION_MAX, BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
     choices::{
-        CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogFormat, NodeRole, OnSnapshot, PlainConnections,
+        CacheScope, ClientCaExempt, ColdBackend, ExistingBackup, LogOutput, NodeRole, OnSnapshot, PlainConnections,
         ReadConsistency, S3Addressing, S3Encryption, WriteRouting,
     },
     format::{Boolean, List, Number, OneOf, Optional, Secret, Size, Text, Time},
@@ -503,6 +503,6 @@ settings! {
         /// Log level: "error", "warn", "info", "debug", "trace", or directives such as "info,node::replication=debug".
         filter: String = "info".to_owned(), Text, Local;
         /// Log format: "text", or "json" for one object per line.
-        format: LogFormat = LogFormat::Text, OneOf(&[("text", LogFormat::Text), ("json", LogFormat::Json)]), Local;
+        format: LogOutput = LogOutput::Text, OneOf(&[("text", LogOutput::Text), ("json", LogOutput::Json)]), Local;
     }
 }

@@ -280,7 +280,7 @@ fn byte_order_mark_line_ends_and_letter_case_are_ignored() {
 fn an_invalid_file_still_gives_the_log_format() {
     let text = "version = 1\n[log]\nformat = \"json\"\n[server\n";
     let refused = Config::read(Some(text), [], &Overrides::default()).expect_err("no TOML");
-    assert_eq!(refused.log_format, LogFormat::Json);
+    assert_eq!(refused.log_output, LogOutput::Json);
 }
 
 #[test]

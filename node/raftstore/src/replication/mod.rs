@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | erasure | `erasure/` | removes deleted data from the replicas and the disk |
 //! | rebuild | `rebuild/`, `salvage/` | replaces a corrupt index; reads what is left of one |
-//! | start | `start`, `replay`, `truncation`, `recall`, `survey`, `copies`, `discard` | opens and starts the groups; limits what a start reads; detects a journal that lost its end; leaves an object store that is no longer configured; reads, repairs from and discards the replicas of stopped nodes |
+//! | start | `open`, `start`, `replay`, `truncation`, `recall`, `survey`, `copies`, `discard` | opens and starts the groups; limits what a start reads; detects a journal that lost its end; leaves an object store that is no longer configured; reads, repairs from and discards the replicas of stopped nodes |
 //! | all groups | `groups/` | [`Groups`], which the rest of the node calls |
 //! | tasks | `leadership/`, `membership/`, `placement/`, `maintenance/`, `repair/`, `divergence/` | heartbeats and elections; membership changes; arrival and release of replicas; flushes, purges, compaction and expiry; repair of corrupt bytes; detection of diverged replicas |
 //! | time | `clock/` | checks the wall clock against those of other nodes before it stamps a command |
@@ -58,6 +58,7 @@ mod membership;
 mod monitored_index;
 mod network;
 mod observer;
+mod open;
 mod placement;
 mod read;
 mod rebuild;
@@ -100,6 +101,7 @@ pub use leadership::disk_stall::{DiskStallDetector, DiskState};
 pub use maintenance::pacing::paced;
 pub use membership::{MembersStatus, WantedMembers};
 pub use observer::{IgnoreChanges, Observer};
+pub use open::Dependencies;
 pub use read::error::ReadError;
 pub use read::filling::FilledObjects;
 pub use read::forks::{ForkNeeds, ReferenceId, RetainingReference};
@@ -117,7 +119,7 @@ pub use repair::scrubber::{ScrubError, ScrubReport};
 pub use repair::startup::WithoutCopy;
 pub use salvage::{CorruptDirectory, IndexRemains, Loss, Repaired, Replacement, Salvaged};
 pub use settings::Settings;
-pub use start::{Dependencies, OpenedGroups};
+pub use start::OpenedGroups;
 pub use state_machine::copy_mark::copied_end;
 pub use state_machine::idle_producers::producer_limit;
 pub use state_machine::position::applied_index;

@@ -274,7 +274,7 @@ fn an_event_is_not_sent_if_its_token_is_removed_while_it_is_read() {
             StreamName::flat("chat/a").unwrap(),
             rt::Instant::now() + Duration::from_secs(20),
         );
-        let row = server.node.look(&name, false, deadline).await.unwrap();
+        let row = server.node.current_row(&name, false, deadline).await.unwrap();
         let paused = index.pause_lookup(row.incarnation, 6);
         let (appended, ()) = join(ask(server, WRITER, "POST", "/v1/stream/chat/a", b"two"), async {
             let _paused = paused.await;

@@ -100,7 +100,7 @@ impl Context {
 
     /// The state of a stream, without its bytes.
     pub(super) async fn row(&self, stream: &StreamName, local: bool) -> Result<Arc<StreamRow>, ApiError> {
-        let row = self.node.reader.look(stream, local, self.deadline()).await;
+        let row = self.node.reader.current_row(stream, local, self.deadline()).await;
         row.map_err(refusal::read_failed)
     }
 

@@ -10,7 +10,7 @@ use node_model::stream::StreamName;
 use node_policy::config::Config;
 use storage::cold::ColdStore;
 
-use super::history::{History, Keep, Observer, Part};
+use super::replayed::{History, Keep, Observer, Part};
 use super::verify::started;
 use super::{BackupReader, Found, Progress, RestoreError, Scratch, Target, found};
 use crate::backup::Chain;

@@ -78,7 +78,7 @@ impl Resolver {
         deadline: Instant,
     ) -> Result<Selected, ReadError> {
         let group = group_of(stream, self.reader.leaders.groups.count());
-        let row = match self.reader.used(stream, false, deadline).await {
+        let row = match self.reader.row_to_read(stream, false, deadline).await {
             Err(ReadError::NotFound | ReadError::Gone) => None,
             found => Some(found?.1),
         };
@@ -104,10 +104,10 @@ impl Resolver {
         };
         // Both go through the log. Boxed, because few streams need them.
         let found = if self.renews && row.needs_ttl_renewal(leaders_ms) {
-            let used = Box::pin(self.reader.used(stream, false, deadline)).await;
+            let used = Box::pin(self.reader.row_to_read(stream, false, deadline)).await;
             used.map(|(_, row)| row)
         } else if row.is_expired(leaders_ms) {
-            Box::pin(self.reader.look(stream, false, deadline)).await
+            Box::pin(self.reader.current_row(stream, false, deadline)).await
         } else {
             if self.renews && leaders_ms == 0 && row.lifetime.ttl_ms().is_some() {
                 self.reader.renew_later(stream);

@@ -15,7 +15,7 @@
 pub(super) mod backup;
 mod clocks;
 mod cross_group;
-mod history;
+mod history_check;
 mod leftovers;
 mod members;
 mod placement;

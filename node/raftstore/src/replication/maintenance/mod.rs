@@ -13,10 +13,10 @@
 mod availability;
 pub(super) mod compaction;
 pub(super) mod expiry;
-pub(super) mod history;
 pub(super) mod joining;
 pub(super) mod pacing;
 mod purge;
+pub(super) mod start_history;
 
 mod usage;
 

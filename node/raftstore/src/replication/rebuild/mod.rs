@@ -31,6 +31,7 @@ use crate::replication::{
     log::{GroupLog, codec::next_index, state::GroupLogState},
     monitored_index::Monitored,
     observer::IgnoreChanges,
+    open::{Dependencies, check_layout, limits, open_journal},
     repair::{
         Repairer,
         donor::Donations,
@@ -40,7 +41,6 @@ use crate::replication::{
     },
     replay,
     settings::Settings,
-    start::{Dependencies, check_layout, limits, open_journal},
     state_machine::{StateMachine, position::AppliedPosition},
     tail_cache::TailCache,
     truncation,

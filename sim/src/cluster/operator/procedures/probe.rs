@@ -42,7 +42,9 @@ impl Probe {
 
     /// Whether a linearizable read finds the stream.
     pub(super) async fn can_read(self, node: Node) -> bool {
-        node.look(&self.0, false, Instant::now() + READ_TIMEOUT).await.is_ok()
+        node.current_row(&self.0, false, Instant::now() + READ_TIMEOUT)
+            .await
+            .is_ok()
     }
 
     /// Creates the stream unless it exists, and appends `len` bytes. `timeout` applies to each of the two commands.

@@ -25,7 +25,7 @@ use storage_rocks::{Options, RocksIndex, Tables, link_intact_tables};
 use tempfile::TempDir;
 use tracing::Level;
 
-use crate::{backup::open_scratch, log::Notice};
+use crate::{log::Notice, scratch::open_scratch};
 
 /// The files of a data directory that belong to RocksDB or to the local object store.
 pub(crate) struct Remains {

@@ -49,7 +49,7 @@ pub(crate) async fn set_aside(disk: &Arc<dyn Disk>, data_dir: &Path) -> Result<(
 ///
 /// # Errors
 /// If the data must stay in place. The message says what to do.
-pub(crate) async fn quarantine(
+pub(crate) async fn request(
     failure: Failure,
     request: impl Future<Output = Result<(), QuarantineError>>,
 ) -> Result<(), Failure> {
