@@ -1,32 +1,27 @@
 //! `holdfast restore` and `holdfast backup verify`: restore a lost cluster from its bucket, and check that it could be.
 
 use std::{
-    fmt::Display,
-    fs,
-    io::{self, IsTerminal, Write as _},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use clap::Args;
-use net::clock::{Clock as _, SystemClock};
 use net::rt;
-use node::backup::restore::{self, Progress, Request, Scratch, Target, Verified, timestamp};
+use node::backup::restore::{self, Request, Target, Verified, timestamp};
 use node::config::{Checked, ColdBackend, Config};
 use node::identity::UniqueId;
-use node_transfer::Plan;
 use storage::local::LocalDisk;
 use tracing::Level;
 
 use crate::{
     Failure,
     cli::{AT_HELP, ConfirmArgs, Replay},
-    log::{self, Notice},
+    log::Notice,
     print, print_json,
     restore_progress::{ProgressReport, until_signal},
     s3,
-    scratch::{ScratchDirectory, exists, open_scratch},
-    serve::{CLOSE_TIMEOUT, StopSignals, open_index},
+    scratch::{ScratchDirectory, open_scratch},
+    serve::CLOSE_TIMEOUT,
     settings::{ConfigArgs, start_log},
     units::{counted, past_time_ms},
 };

@@ -2,31 +2,21 @@
 
 use std::{
     fmt::Display,
-    fs,
     io::{self, IsTerminal, Write as _},
-    path::{Path, PathBuf},
-    sync::Arc,
+    path::PathBuf,
 };
 
-use clap::Args;
-use net::clock::{Clock as _, SystemClock};
 use net::rt;
-use node::backup::restore::{self, Progress, Request, Scratch, Target, Verified, timestamp};
-use node::config::{Checked, ColdBackend, Config};
-use node::identity::UniqueId;
+use node::backup::restore::Progress;
 use node_transfer::Plan;
-use storage::local::LocalDisk;
 use tracing::Level;
 
 use crate::{
     Failure,
-    cli::{AT_HELP, ConfirmArgs, Replay},
+    cli::ConfirmArgs,
     log::{self, Notice},
-    print, print_json, s3,
     scratch::remove,
-    serve::{CLOSE_TIMEOUT, StopSignals, open_index},
-    settings::{ConfigArgs, start_log},
-    units::{counted, past_time_ms},
+    serve::StopSignals,
 };
 
 /// Fails after a stop signal, so that the caller can clean up.

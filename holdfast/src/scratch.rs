@@ -1,32 +1,20 @@
 //! The directory in which a backup is replayed.
 
 use std::{
-    fmt::Display,
     fs,
-    io::{self, IsTerminal, Write as _},
+    io::{self},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use clap::Args;
 use net::clock::{Clock as _, SystemClock};
 use net::rt;
-use node::backup::restore::{self, Progress, Request, Scratch, Target, Verified, timestamp};
-use node::config::{Checked, ColdBackend, Config};
-use node::identity::UniqueId;
-use node_transfer::Plan;
+use node::backup::restore::{Request, Scratch, Target};
+use node::config::Config;
 use storage::local::LocalDisk;
 use tracing::Level;
 
-use crate::{
-    Failure,
-    cli::{AT_HELP, ConfirmArgs, Replay},
-    log::{self, Notice},
-    print, print_json, s3,
-    serve::{CLOSE_TIMEOUT, StopSignals, open_index},
-    settings::{ConfigArgs, start_log},
-    units::{counted, past_time_ms},
-};
+use crate::{Failure, log::Notice, serve::open_index};
 
 /// A directory that is removed when this is dropped: it holds stream data.
 pub(crate) struct ScratchDirectory(pub(crate) PathBuf);

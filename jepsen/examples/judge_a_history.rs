@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 use jepsen::checker::PROPERTIES;
 use jepsen::history::History;
-use jepsen::report::{RunInfo, to_text_with};
+use jepsen::report::{RunInfo, to_text};
 use jepsen::timeline::Timeline;
 use jepsen::verdict::check;
 

@@ -14,6 +14,10 @@ use jepsen::transport::Transport;
 use net::rt::{self, TcpStream};
 use node::decision_row::DecisionRow;
 use node::replication::{GroupStatus, IntegrityStatus};
+use sim::cluster::checks::cold::cold_store_problem;
+use sim::cluster::checks::convergence::pending;
+use sim::cluster::checks::watch;
+use sim::cluster::operator::restore::{finish_restore, lose_all, prepare_restore, restart_restored};
 use sim::cluster::{Cluster, Exemption, Shape, WebhookEndpoint};
 use sim::disk::SimulatedDisk;
 use sim::engine::{Control, Engine, Options};
@@ -77,14 +81,14 @@ impl DirectedTest {
         let ended = engine.run_until(async {
             cluster.start();
             let watched = cluster.clone();
-            let watch = rt::spawn("watch", async move { watched.watch().await });
+            let watch = rt::spawn("watch", async move { watch::watch(&watched).await });
             starting.converge().await;
             let done = control.spawn_on(host, "story", test).await;
             watch.abort();
             done.expect("a test is not aborted")
         });
         let result = ended.unwrap_or_else(|halt| panic!("{halt}; node exits: {:?}", cluster.exit_reasons()));
-        assert_eq!(cluster.violated(), None, "an invariant is violated");
+        assert_eq!(cluster.broken(), None, "an invariant is violated");
         result
     }
 
@@ -158,7 +162,7 @@ impl TestCluster {
     /// # Panics
     /// When it does not within forty seconds.
     pub async fn converge(&self) {
-        self.until_none(40, Cluster::pending).await;
+        self.until_none(40, pending).await;
     }
 
     /// Waits until the object store holds exactly the objects that are referred to.
@@ -166,7 +170,7 @@ impl TestCluster {
     /// # Panics
     /// When it does not within thirty seconds.
     pub async fn object_store_in_order(&self) {
-        self.until_none(30, Cluster::cold_store_problem).await;
+        self.until_none(30, cold_store_problem).await;
     }
 
     async fn until_none(&self, seconds: u32, pending: fn(&Cluster) -> Option<String>) {
@@ -197,7 +201,7 @@ impl TestCluster {
     /// # Panics
     /// When the procedure does not apply to the cluster, or does not end.
     pub async fn carry_out(&self, procedure: &str) {
-        let completed = || self.cluster.completed_procedures().values().sum::<u64>();
+        let completed = || self.cluster.operator().completed_procedures().values().sum::<u64>();
         let before = completed();
         self.inject_written(procedure);
         self.converge().await;
@@ -423,12 +427,12 @@ impl TestCluster {
     /// When one of these steps fails.
     pub async fn lose_all_at_once_and_restore(&self) {
         let cluster = &self.cluster;
-        cluster.lose_all();
-        cluster.prepare_restore().await.expect("the backup is complete");
-        cluster.restart_restored().await;
+        lose_all(cluster);
+        prepare_restore(cluster).await.expect("the backup is complete");
+        restart_restored(cluster).await;
         self.inject(Fault::Restart(Target::Everyone));
         self.heal().await;
-        cluster.finish_restore();
+        finish_restore(cluster);
     }
 
     /// Creates a stream.

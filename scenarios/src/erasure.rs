@@ -24,6 +24,7 @@ use node::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use sim::actor::{Actor, Violation};
+use sim::cluster::operator::erasure::{self, await_periodic_erasure, erasure_status, files_after};
 use sim::cluster::{Cluster, Exemption};
 use sim::invariant::erasure_completeness::{self, Found, NAME as COMPLETENESS};
 
@@ -123,7 +124,7 @@ impl Actor for Eraser {
         let Self(transport, context) = &*self;
         context.cluster.keep_deleted_rows();
         let overdue = async || {
-            let status = rt::timeout(DEADLINE, context.cluster.erasure_status()).await.ok();
+            let status = rt::timeout(DEADLINE, erasure_status(&context.cluster)).await.ok();
             Violation::new("erasure-completion", format!("the eraser still waits, at {status:?}"))
         };
         let needs = Needs::EVERY_NODE.with_log_format(LOG_FORMAT_STORAGE);
@@ -173,7 +174,7 @@ fn knows_inherited_ranges(cluster: &Cluster) -> bool {
 async fn erase(cluster: &Cluster, is_periodic: bool) -> Result<Erasure, Violation> {
     let mut members = cluster.deployed();
     let watch = async {
-        while cluster.unfinished_operation().is_none() {
+        while cluster.operator().unfinished_operation().is_none() {
             cluster.sleep(PAUSE).await;
         }
         // A machine may be deployed while its node is no member.
@@ -182,8 +183,8 @@ async fn erase(cluster: &Cluster, is_periodic: bool) -> Result<Erasure, Violatio
     };
     let erasure = async {
         match is_periodic {
-            true => cluster.await_periodic_erasure().await,
-            false => cluster.erase().await,
+            true => await_periodic_erasure(cluster).await,
+            false => erasure::erase(cluster).await,
         }
     };
     let report: Erasure = rt::race(watch, erasure).await.into_inner();
@@ -196,7 +197,7 @@ async fn erase(cluster: &Cluster, is_periodic: bool) -> Result<Erasure, Violatio
 
 /// Searches all storage. Returns whether the result is conclusive.
 async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &[Subject]) -> Result<bool, Violation> {
-    let (covered, others) = cluster.files_after(report).await;
+    let (covered, others) = files_after(cluster, report).await;
     let covered = erasure_completeness::find_markers(&covered);
     let mut anywhere = erasure_completeness::find_markers(&others);
     anywhere.extend(&covered);

@@ -22,6 +22,7 @@ use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
 use serde_json::json;
 use sim::actor::{Actor, Violation};
+use sim::cluster::checks::backup_history::backed_up_revocations;
 use sim::cluster::{Cluster, access};
 
 use crate::actor::{request, running, token_rule};
@@ -159,7 +160,7 @@ impl Revocations {
     async fn revoke(&self, node: usize, number: Option<usize>, name: &str) -> Result<(), Violation> {
         self.progress().requested.extend(number);
         let era = self.progress().era;
-        let had_operation = self.cluster.unfinished_operation().is_some();
+        let had_operation = self.cluster.operator().unfinished_operation().is_some();
         let (line, body) = ("POST /cluster/revoke-token", json!({ "name": name }).to_string());
         let Some(response) = self.call(node, access::OPERATOR, line, body).await else {
             return Ok(());
@@ -176,7 +177,7 @@ impl Revocations {
     fn record(&self, number: usize, body: &[u8], had_operation: bool) {
         let revoked: TokenRevoked = serde_json::from_slice(body).expect("a revocation");
         let mut nodes: BTreeSet<usize> = revoked.pending.iter().map(|id| id.0 as usize - 1).collect();
-        if had_operation || self.cluster.unfinished_operation().is_some() {
+        if had_operation || self.cluster.operator().unfinished_operation().is_some() {
             // The response names only members, which a node that is joining or leaving need not be.
             let digest = Digest::of(&token(number));
             let has_it = |at: usize| {
@@ -279,7 +280,7 @@ impl Revocations {
         let mut progress = self.progress.borrow_mut();
         let era = self.cluster.rollbacks().len();
         if std::mem::replace(&mut progress.era, era) != era {
-            let kept = self.cluster.backed_up_revocations();
+            let kept = backed_up_revocations(&self.cluster);
             let is_kept = |number: usize| kept.contains(&Digest::of(&token(number)));
             progress.acknowledged.retain(|number, _| is_kept(*number));
             progress.acknowledged.values_mut().for_each(Vec::clear);

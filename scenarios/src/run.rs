@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jepsen::history::History;
-use jepsen::report::{RunInfo, to_text_with};
+use jepsen::report::{RunInfo, to_text};
 use jepsen::verdict::{CheckResult, Verdict};
 use sim::cluster::{Level, Span};
 use sim::engine::HoldCoverage;

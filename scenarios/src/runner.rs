@@ -15,6 +15,7 @@ use jepsen::context::Context;
 use jepsen::history::{Ending, Event, History, Recorder, Refusal, Track};
 use jepsen::verdict::{CheckResult, Property, Verdict};
 use jepsen::workload::{Cues, RunState};
+use sim::cluster::checks::watch::observations;
 use sim::cluster::{Cluster, Exemption, SpanKind};
 use sim::engine::{Halt, Trace};
 use sim::fault::Fault;
@@ -137,7 +138,7 @@ pub fn run_under(engine: EngineKind, scenario: Scenario, seed: u64, trace: Optio
         converged_after: record.converged_after,
         coverage,
         rare_events,
-        procedures: cluster.completed_procedures().into_keys().collect(),
+        procedures: cluster.operator().completed_procedures().into_keys().collect(),
         exemptions: exemptions.map(|(exemption, times)| (exemption.name(), times)).collect(),
         logged: logs.all(),
         decision_rows: simulation.notes(),
@@ -261,14 +262,14 @@ fn coverage_of(cluster: &Cluster, history: &History, record: &Record, rare_event
         failed_syncs: cluster.failed_syncs(),
         leader_changes: cluster.leader_changes(),
         cuts: fork_reads.filter(|(_, seen)| !seen.cuts.is_empty()).count() as u64,
-        on_disks: cluster.observations().1,
+        on_disks: observations(cluster).1,
         moved,
         taken_over: rare_events[rare_events::INDEX_MIGRATED],
         upgraded_in_place: cluster.upgraded_in_place(),
         released: rare_events[rare_events::REPLICA_RELEASED],
         stayed_down: record.stayed_down,
         planned_faults: cluster.planned_faults(),
-        procedures: cluster.completed_procedures().values().sum(),
+        procedures: cluster.operator().completed_procedures().values().sum(),
         ..record.coverage
     }
 }
@@ -312,7 +313,7 @@ fn check(
     results.extend(check_findings(cluster, record, liveness));
     let at = match ended {
         Ok(()) => results.len(),
-        Err(_) => usize::from(cluster.violated().is_some()),
+        Err(_) => usize::from(cluster.broken().is_some()),
     };
     results.insert(at, check_cluster(cluster, record, ended));
     results
@@ -367,10 +368,10 @@ fn has_unread_appends(result: &mut CheckResult) -> bool {
 
 /// All invariants under one name as long as they hold; a violated one under its own.
 fn check_invariants(cluster: &Cluster) -> CheckResult {
-    if let Some(broken) = cluster.violated() {
-        return violated(broken.name(), broken.because);
+    if let Some(broken) = cluster.broken() {
+        return violated(broken.invariant, broken.because);
     }
-    let verdict = match cluster.observations() {
+    let verdict = match observations(cluster) {
         (0, _) => Verdict::unknown("no replica was observed"),
         (_, 0) => Verdict::unknown("no committed entry was checked for durability"),
         _ => Verdict::Holds,
@@ -394,5 +395,5 @@ fn check_cluster(cluster: &Cluster, record: &Record, ended: Result<(), Halt>) ->
         true => failure.because.clone(),
         false => format!("{}; node exits: {}", failure.because, first.join("; ")),
     };
-    violated(failure.name(), because)
+    violated(failure.invariant, because)
 }

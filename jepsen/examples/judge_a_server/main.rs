@@ -23,7 +23,7 @@ use futures_util::future::{join, join_all};
 use jepsen::checker::PROPERTIES;
 use jepsen::client::Client;
 use jepsen::history::Recorder;
-use jepsen::report::{RunInfo, to_text_with};
+use jepsen::report::{RunInfo, to_text};
 use jepsen::transport::Transport;
 use jepsen::verdict::check;
 use jepsen::workload::{

@@ -8,13 +8,12 @@ use std::time::Instant;
 
 use jepsen::checker::PROPERTIES;
 use jepsen::history::History;
-use jepsen::report::{RunInfo, to_text_with};
+use jepsen::report::{RunInfo, to_text};
 use jepsen::subscriptions;
 use jepsen::timeline::Timeline;
 use jepsen::verdict::{CheckResult, Verdict, check};
 
 use super::clients::Clients;
-use super::cluster::NODES_KEEP_RUNNING;
 use super::command::named;
 use super::record::Record;
 

@@ -33,7 +33,7 @@ impl Auditor {
 
     pub(super) async fn check_status(&self, id: u32) -> Option<()> {
         let cluster = &self.cluster;
-        let was_changing = cluster.unfinished_operation().is_some();
+        let was_changing = cluster.operator().unfinished_operation().is_some();
         let down = Vec::from_iter(cluster.down().iter().map(|(id, _)| (*id, cluster.incarnation(*id))));
         let reply = self.get(id, "/cluster/nodes").await.filter(|reply| reply.is_ok)?;
         let status: Value = serde_json::from_str(&reply.text).unwrap_or_default();
@@ -44,7 +44,7 @@ impl Auditor {
             let because = format!("n{id} reports an outage without a fault: {problems}");
             report(because, NOTICES_WITHIN, Excuse::UnlessDue(INTACT));
         }
-        if was_changing || cluster.unfinished_operation().is_some() {
+        if was_changing || cluster.operator().unfinished_operation().is_some() {
             return None;
         }
         // A node that was started during the request may rightly be reported as healthy. So may the one that has

@@ -5,6 +5,10 @@ use std::time::Duration;
 use net::rt::{self, Instant, JoinHandle};
 use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
+use sim::cluster::checks::backup_history::{
+    check_backup_on_request, check_random_restore, check_restored_to, restorable_time, stop_as_planned,
+    wait_for_restorable_period,
+};
 use sim::invariant::point_in_time_restore::NAME;
 
 use super::convergence::CONVERGES_WITHIN;
@@ -20,7 +24,7 @@ impl Execution {
         shape.config.cold.retention().is_none()
             || shape.begins_old
             || shape.config.raft.log_format < LOG_FORMAT_STORAGE.into()
-            || rt::timeout(CONVERGES_WITHIN, self.cluster.wait_for_restorable_period())
+            || rt::timeout(CONVERGES_WITHIN, wait_for_restorable_period(&self.cluster))
                 .await
                 .is_ok()
             || self.fail(NAME, "the restorable period has not begun")
@@ -32,7 +36,7 @@ impl Execution {
         Some(self.spawn_checked("backup requests", async move {
             loop {
                 cluster.sleep(REQUEST_EVERY).await;
-                cluster.check_backup_on_request().await;
+                check_backup_on_request(&cluster).await;
             }
         }))
     }
@@ -48,7 +52,7 @@ impl Execution {
                 cluster
                     .sleep(RESTORE_EVERY + (began.elapsed() / 8).min(REQUEST_EVERY))
                     .await;
-                cluster.check_random_restore().await;
+                check_random_restore(&cluster).await;
             }
             Ok(())
         });
@@ -62,16 +66,16 @@ impl Execution {
         // Until the restarted nodes have verified the object store, they do not write to it.
         cluster.sleep(REQUEST_EVERY).await;
         let (era, end_ms) = (cluster.rollbacks().len(), cluster.true_time_ms());
-        cluster.stop_as_planned().await;
+        stop_as_planned(cluster).await;
         for is_first in [true, false] {
-            let Some(at_ms) = cluster.restorable_time(era, end_ms).await else {
+            let Some(at_ms) = restorable_time(cluster, era, end_ms).await else {
                 return !is_first || self.lose_and_restore(None).await;
             };
             let lost_ms = cluster.true_time_ms();
             if !self.lose_and_restore(Some(at_ms)).await {
                 return false;
             }
-            cluster.check_restored_to(at_ms, lost_ms);
+            check_restored_to(cluster, at_ms, lost_ms);
             // The restored cluster collects garbage meanwhile.
             cluster.sleep(Duration::from_millis(rng.random_range(0..4000))).await;
         }

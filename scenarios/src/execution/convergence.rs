@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use net::rt::JoinHandle;
+use sim::cluster::checks::chunks::{unrepaired_chunk, untiered_chunk};
+use sim::cluster::checks::cold::cold_store_problem;
+use sim::cluster::checks::compaction::uncompacted_segment;
+use sim::cluster::checks::convergence::{self, exempts_repair, pending_up_to, placement_problem, unreplaced_voter};
+use sim::cluster::checks::leaks::{leaked_fork_state, leaked_subscription_state, leftover};
 use sim::cluster::{Cluster, Exemption, Transfers};
 use sim::fault::{Fault, Target};
 use sim::invariant::compaction_thresholds;
@@ -49,14 +54,14 @@ impl Execution {
         let looks = CONVERGES_WITHIN.as_millis() / LOOK.as_millis();
         let (mut pending, mut marks) = (None, self.cluster.highest_applied());
         let (mut look, mut looks_at_operations) = (0, 0);
-        let mut completed = self.cluster.completed_procedures();
+        let mut completed = self.cluster.operator().completed_procedures();
         let (mut looks_at_replay, mut idle_looks) = (0, 0);
         while look < looks + looks_at_replay {
             // Under load over slow links, replicas never end at the same entry at the same time. It is enough that each has what the
             // foremost had a second ago.
-            pending = self.cluster.pending();
+            pending = convergence::pending(&self.cluster);
             if pending.is_none()
-                || !self.state.is_stopped() && idle_looks >= 10 && self.cluster.pending_up_to(&marks).is_none()
+                || !self.state.is_stopped() && idle_looks >= 10 && pending_up_to(&self.cluster, &marks).is_none()
             {
                 self.cluster.exempt_if(pending.is_some(), Exemption::LagUnderLoad);
                 return true;
@@ -73,10 +78,10 @@ impl Execution {
                 self.cluster.inject(Fault::Restart(Target::Everyone));
             }
             self.cluster.sleep(LOOK).await;
-            idle_looks += u32::from(self.cluster.unfinished_operation().is_none());
+            idle_looks += u32::from(self.cluster.operator().unfinished_operation().is_none());
             // Each procedure has the time of an operation.
-            if completed != self.cluster.completed_procedures() {
-                completed = self.cluster.completed_procedures();
+            if completed != self.cluster.operator().completed_procedures() {
+                completed = self.cluster.operator().completed_procedures();
                 looks_at_operations = 0;
                 marks = self.cluster.highest_applied();
             }
@@ -98,7 +103,7 @@ impl Execution {
     /// Waits until the replicas are where they belong; whether they were in time.
     pub(super) async fn reaches_placement(&self) -> bool {
         let began_ns = self.control.now_ns();
-        while let Some(problem) = self.cluster.placement_problem().await {
+        while let Some(problem) = placement_problem(&self.cluster).await {
             if Duration::from_nanos(self.control.now_ns() - began_ns) > OPERATIONS_WITHIN {
                 let because = format!("after {OPERATIONS_WITHIN:?}: {problem}");
                 return self.fail("placement-is-reached", because);
@@ -127,16 +132,12 @@ impl Execution {
     pub(super) async fn leaves_nothing_behind(&self) -> bool {
         let retention = self.cluster.shape().config.cold.backup_retention.unwrap_or_default();
         let checks: [(_, Pending, _); 4] = [
-            ("no-storage-leaks", Cluster::leftover, FREED_WITHIN),
-            ("no-fork-leaks", Cluster::leaked_fork_state, CLEAN_WITHIN),
-            (
-                "subscriptions-leak-nothing",
-                Cluster::leaked_subscription_state,
-                CLEAN_WITHIN,
-            ),
+            ("no-storage-leaks", leftover, FREED_WITHIN),
+            ("no-fork-leaks", leaked_fork_state, CLEAN_WITHIN),
+            ("subscriptions-leak-nothing", leaked_subscription_state, CLEAN_WITHIN),
             (
                 "object-reference-integrity",
-                Cluster::cold_store_problem,
+                cold_store_problem,
                 CLEAN_WITHIN + retention,
             ),
         ];
@@ -151,8 +152,8 @@ impl Execution {
     /// Waits until the background scrubber has repaired what no client has read.
     pub(super) async fn await_scrubbing(&self) {
         let has_converged = lock(&self.record).converged_after.is_some();
-        if has_converged && self.cluster.unrepaired_chunk().is_some() {
-            self.completes("scrub-accuracy", Cluster::unrepaired_chunk, DUTY_TIMEOUT, DUTY_POLL)
+        if has_converged && unrepaired_chunk(&self.cluster).is_some() {
+            self.completes("scrub-accuracy", unrepaired_chunk, DUTY_TIMEOUT, DUTY_POLL)
                 .await;
             // The nodes may have closed idle connections meanwhile.
             self.reconnect();
@@ -164,11 +165,11 @@ impl Execution {
         let cluster = &self.cluster;
         // Age is measured by the time of a group, which does not go back with its leader's clock.
         let ages = cluster.has_right_clocks() && cluster.shape().config.cold.hot_age < DUTY_TIMEOUT / 4;
-        let (repairs, tiers) = (!cluster.exempts_repair().await, cluster.has_backup() && ages);
+        let (repairs, tiers) = (!exempts_repair(cluster).await, cluster.has_backup() && ages);
         let duties: [(_, Pending, _); 3] = [
-            ("self-repair", Cluster::unreplaced_voter, repairs),
-            ("tiering-thresholds", Cluster::untiered_chunk, tiers),
-            (compaction_thresholds::NAME, Cluster::uncompacted_segment, true),
+            ("self-repair", unreplaced_voter, repairs),
+            ("tiering-thresholds", untiered_chunk, tiers),
+            (compaction_thresholds::NAME, uncompacted_segment, true),
         ];
         for (property, pending, is_due) in duties {
             if is_due && !self.completes(property, pending, DUTY_TIMEOUT, DUTY_POLL).await {

@@ -5,6 +5,10 @@ use std::time::Duration;
 use jepsen::client::Client;
 use net::rng::RngStream;
 use rand::RngExt;
+use sim::cluster::operator::restore::{
+    finish_restore, lose_all, prepare_restore_to, record_rollback, restart_restored, restore_twice_at_once,
+    restore_while_running,
+};
 use sim::cluster::{Cluster, Exemption};
 use sim::fault::{Fault, Target};
 
@@ -30,7 +34,7 @@ impl Execution {
         let groups = (0..self.cluster.shape().groups).map(|group| (group, 0)).collect();
         let unsaved = |cluster: &Cluster| cluster.backup_gap(&groups);
         // An operator would go on with the members of the lost cluster, and a group without a backup cannot be restored.
-        let is_ready = self.cluster.unfinished_operation().is_none() && unsaved(&self.cluster).is_none();
+        let is_ready = self.cluster.operator().unfinished_operation().is_none() && unsaved(&self.cluster).is_none();
         if (loss == Loss::WrongTime || !is_ready) && self.heal().await.is_none()
             || !self
                 .completes("backup-completeness", unsaved, CONVERGES_WITHIN * 3, LOOK)
@@ -93,7 +97,7 @@ impl Execution {
 
     /// A running cluster must not be restored. Then all nodes are lost, and everything must be restored; whether it was.
     async fn lose_all_nodes(&self, manager: &mut Client) -> bool {
-        if self.cluster.restore_while_running().await.is_ok() {
+        if restore_while_running(&self.cluster).await.is_ok() {
             return self.fail(ONE_OWNER, "a restore succeeded while the cluster was running");
         }
         if !self.leaves_nothing_behind().await {
@@ -116,29 +120,29 @@ impl Execution {
         let cluster = &self.cluster;
         // The new machines have none of the faults of the lost ones.
         cluster.inject(Fault::Mend);
-        cluster.lose_all();
+        lose_all(cluster);
         self.inject(object_store_faults(&mut self.control.rng().stream("restore")));
         if self.loss == Some(Loss::AllNodesAndTwoRestores)
-            && let [Ok(one), Ok(other)] = cluster.restore_twice_at_once().await
+            && let [Ok(one), Ok(other)] = restore_twice_at_once(cluster).await
             && one == other
         {
             let because = format!("two concurrent restores both obtained generation {one}");
             return self.fail(ONE_OWNER, because);
         }
-        if let Err(because) = cluster.prepare_restore_to(at_ms).await {
+        if let Err(because) = prepare_restore_to(cluster, at_ms).await {
             return self.fail("restore-completion", format!("the restore failed: {because}"));
         }
         // At rest, the backup has every acknowledged write.
         if !self.state.is_stopped() {
-            cluster.record_rollback();
+            record_rollback(cluster);
         }
-        cluster.restart_restored().await;
+        restart_restored(cluster).await;
         cluster.inject(Fault::Mend);
         cluster.inject(Fault::Restart(Target::Everyone));
         if !self.converges("restore-completion").await {
             return false;
         }
-        cluster.finish_restore();
+        finish_restore(cluster);
         self.reconnect();
         true
     }

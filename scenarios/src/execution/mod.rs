@@ -12,6 +12,9 @@ use jepsen::verdict::CheckResult;
 use jepsen::workload::{self, Cue, Cues, RunState, Workload};
 use net::rt::{self, JoinHandle};
 use sim::actor::Violation;
+use sim::cluster::checks::chunks::check_chunks;
+use sim::cluster::checks::durability::check_durability;
+use sim::cluster::checks::watch;
 use sim::cluster::{Cluster, Exemption, Transfers};
 use sim::engine::HostId;
 use sim::environment::EngineHandle;
@@ -129,7 +132,7 @@ impl Execution {
     pub(crate) async fn run(self, nemeses: Vec<Box<dyn Nemesis>>, fault_phase: Duration, recovery_phase: Duration) {
         self.cluster.start();
         let watched = self.cluster.clone();
-        let watch = rt::spawn("watch", async move { watched.watch().await });
+        let watch = rt::spawn("watch", async move { watch::watch(&watched).await });
         let transitions = rt::spawn("transitions", self.clone().observe_transitions());
         if self.has(Actor::Batches) {
             let batches = Batches::new(self.register(self.varied_transport()), DEADLINE);
@@ -226,7 +229,7 @@ impl Execution {
         tasks.extend(self.spawn_backup_requests());
         self.cluster.sleep(lasts).await;
         while may_extend
-            && self.cluster.unfinished_procedure().is_some()
+            && self.cluster.operator().unfinished_procedure().is_some()
             && lock(&self.record).extension < EXTENSION_MAX
         {
             lock(&self.record).extension += LOOK;
@@ -308,7 +311,7 @@ impl Execution {
             && self.leaves_nothing_behind().await
             && self.frees_reservations().await;
         if is_healthy {
-            self.cluster.check_chunks().await;
+            check_chunks(&self.cluster).await;
             // A loss that is still to come must find data in the journals, and stopped nodes may leave no quorum.
             let has_ended = matches!(self.loss, None | Some(Loss::AllNodesUnderLoad | Loss::WrongTime));
             if has_ended && !self.cluster.has_reported_divergence() {
@@ -316,7 +319,7 @@ impl Execution {
             }
         }
         // A short run may not have looked before.
-        self.cluster.check_durability().await;
+        check_durability(&self.cluster).await;
         self.check_exits();
         self.check_rights();
         is_healthy && self.lose_at_rest(manager).await
@@ -340,7 +343,7 @@ impl Execution {
                 // What was written and not synced shows now; afterwards no node may know what is committed. A crash alone loses nothing
                 // on a disk.
                 if matches!(injection.fault, Fault::PowerLoss(_) | Fault::LoseZone(_)) {
-                    cluster.check_durability().await;
+                    check_durability(&cluster).await;
                 }
                 // From here on a node may lose what it has acknowledged.
                 if matches!(injection.fault, Fault::CopyDisk(_)) && lock(&record).history_reader.is_none() {

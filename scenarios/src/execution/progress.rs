@@ -27,7 +27,10 @@ impl Execution {
         loop {
             self.cluster.sleep(LOOK).await;
             let now_ns = self.control.now_ns();
-            let (has_operation, format) = (self.cluster.unfinished_operation().is_some(), self.cluster.log_format());
+            let (has_operation, format) = (
+                self.cluster.operator().unfinished_operation().is_some(),
+                self.cluster.log_format(),
+            );
             let transitions = &mut lock(&self.record).transitions;
             transitions.observe(previous_ns..now_ns, has_operation, format);
             previous_ns = now_ns;

@@ -436,7 +436,7 @@ mod tests {
     }
 
     fn violated<T>(result: Result<T, Violation>) -> Option<&'static str> {
-        result.err().map(|violation| violation.name())
+        result.err().map(|violation| violation.invariant)
     }
 
     #[test]

@@ -25,7 +25,7 @@ mod snapshot_interruptions;
 
 pub use deadline_jumps::DeadlineJumps;
 pub use fault_cycle::{inject_and_heal, inject_and_heal_after};
-pub(crate) use meeting::{any_fault, log_uniform, meeting_faults};
+pub(crate) use meeting::{log_uniform, meeting_faults};
 pub(crate) use procedures::procedures;
 pub(crate) use rolling_restart::rolling_restart;
 pub use schedule::Schedule;

@@ -22,12 +22,11 @@ pub(crate) fn sequence(steps: Vec<(Range<u64>, Vec<Fault>)>) -> Box<dyn Nemesis>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nemesis::{Sequence, first};
+    use crate::nemesis::first;
 
     #[test]
     fn the_steps_repeat_in_their_order() {
-        let steps = Sequence::default().then(10..20, [Fault::Heal]);
-        let nemesis = Box::new(steps.then(0..1, [Fault::Mend]));
+        let nemesis = sequence(vec![(10..20, vec![Fault::Heal]), (0..1, vec![Fault::Mend])]);
         let faults = Vec::from_iter(first(4, nemesis).into_iter().map(|injection| injection.fault));
         assert_eq!(faults, [Fault::Heal, Fault::Mend, Fault::Heal, Fault::Mend]);
     }

@@ -12,6 +12,7 @@ use node_transfer::{Failure, Remote, Selection, ServerSource, Transfer};
 use sim::actor::Violation;
 use sim::cluster::Exemption;
 use sim::cluster::access::READER;
+use sim::cluster::checks::backup_history::{backup_since, check_backup_on_request};
 
 use super::connection::{Connection, Server};
 use super::round::{KEPT, Kind, Round, Scope};
@@ -123,8 +124,8 @@ impl Round {
         if !cluster.retains_backups() || client.one_in(5) {
             return Ok(None);
         }
-        let is_backed_up = cluster.check_backup_on_request().await;
-        let Some((config, cold, id)) = cluster.backup_since(since_ms).await.filter(|_| is_backed_up) else {
+        let is_backed_up = check_backup_on_request(cluster).await;
+        let Some((config, cold, id)) = backup_since(cluster, since_ms).await.filter(|_| is_backed_up) else {
             // An operator whose backup does not cover the deletion imports an export instead.
             cluster.exempt(Exemption::UndoWithoutBackup);
             return Ok(None);

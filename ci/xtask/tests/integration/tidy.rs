@@ -370,7 +370,8 @@ fn lints_for_determinism_are_lifted_only_in_production_implementations() {
         // The true RocksDB beside the false index: it is held against the files that RocksDB has written.
         "sim/src/index/reference.rs",
         // Arguments, files, variables and standard error of the process.
-        "holdfast/src/backup.rs",
+        "holdfast/src/restore_progress.rs",
+        "holdfast/src/scratch.rs",
         "holdfast/src/cli/access_token.rs",
         "holdfast/src/cli/cluster/init/directory.rs",
         "holdfast/src/cli/subscription/process.rs",

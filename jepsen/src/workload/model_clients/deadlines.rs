@@ -11,9 +11,9 @@ use rand::RngExt;
 
 use super::{ClientTask, read};
 use crate::client::BEGINNING;
+use crate::history::OwnCall;
 use crate::history::extensions::{Limit, Operation, Support};
 use crate::history::{Action, Answer, Ending, NewStream, Policy, Producer, Source, Write};
-use crate::history::{OwnCall, OwnReply};
 use crate::single_client::{Kind, PREFIX, max_age_ms, max_idle_ms};
 
 /// Lifetimes in seconds. From 960 s on, the time by which a stream may outlive its TTL is capped.

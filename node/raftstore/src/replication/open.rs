@@ -4,42 +4,27 @@ use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
-use futures_util::future::{self, BoxFuture, Either, FutureExt};
+use futures_util::future::{self, Either, FutureExt};
 use net::clock::Clock;
-use net::rt::{self, Instant, Mutex};
-use node_membership::cluster::quarantine;
+use net::rt::{self, Instant};
 use node_model::ids::GroupId;
 use node_policy::decision_row::DecisionRow;
 use storage::disk::Disk;
 use storage::index::{Batch, Index};
 use storage::journal::{self, Journal, JournalError, MonotonicClock, Needed, Opened};
-use tokio::sync::{Notify, OnceCell, Semaphore};
+use tokio::sync::Notify;
 
 use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
 use crate::objects::Store;
 use crate::replication::{
     applier::FULL_DISK_PAUSE,
-    clock::CheckedClock,
     cluster_info::ClusterInfo,
-    divergence::comparison::{self, Comparisons},
-    duties::Duties,
     error::StartError,
     fatal::FatalLatch,
-    group::Group,
-    groups::{Groups, Shared},
-    leadership::heartbeat,
     log::{GroupLog, codec::next_index, recovery::Recovery},
-    maintenance::{Maintenance, expiry, start_history},
-    monitored_index::Monitored,
     observer::Observer,
-    placement::{self, announcements},
     recall::{ObjectReferences, leave_cold_store},
-    repair::{
-        Repairer, donor::Donations, exchange::RepairSource, losses, reviews::Reviews, scrubber, startup::WithoutCopy,
-        worker::Worker,
-    },
     replay::{self, Progress},
     settings::Settings,
     state_machine::{Limits, StateMachine, position::AppliedPosition},
@@ -48,7 +33,6 @@ use crate::replication::{
     transport::Transport,
     truncation,
 };
-use crate::ticks::Ticks;
 
 /// What the groups of a node are given.
 #[derive(Clone)]
@@ -211,7 +195,7 @@ pub(super) async fn despite_full_disk<T>(journal: &Journal, step: impl Future<Ou
 }
 
 /// Retries the journal's writes while the disk is full. Nothing else measures the free space until the node has started.
-async fn retry_full_disk(journal: &Journal) -> Infallible {
+pub(super) async fn retry_full_disk(journal: &Journal) -> Infallible {
     loop {
         journal.wait_until_full().await;
         rt::sleep(FULL_DISK_PAUSE).await;

@@ -1,28 +1,19 @@
 //! Start of all groups of a node: [opens](super::open) their data, repairs it, and starts openraft and the tasks.
 
-use std::convert::Infallible;
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use futures_util::future::{self, BoxFuture, Either, FutureExt};
+use futures_util::future::{self, BoxFuture, FutureExt};
 use net::clock::Clock;
 use net::rt::{self, Instant, Mutex};
 use node_membership::cluster::quarantine;
-use node_model::ids::GroupId;
-use node_policy::decision_row::DecisionRow;
 use storage::disk::Disk;
-use storage::index::{Batch, Index};
-use storage::journal::{self, Journal, JournalError, MonotonicClock, Needed, Opened};
+use storage::index::Index;
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
-use crate::keys::{Key, LAYOUT_VERSION, LAYOUT_VERSION_MIN};
-use crate::objects::Store;
 use crate::replication::{
-    applier::FULL_DISK_PAUSE,
     clock::CheckedClock,
-    cluster_info::ClusterInfo,
     divergence::comparison::{self, Comparisons},
     duties::Duties,
     error::StartError,
@@ -30,24 +21,18 @@ use crate::replication::{
     group::Group,
     groups::{Groups, Shared},
     leadership::heartbeat,
-    log::{GroupLog, codec::next_index, recovery::Recovery},
     maintenance::{Maintenance, expiry, start_history},
     monitored_index::Monitored,
-    observer::Observer,
-    open::{Dependencies, RecoveredLogs, bytes, despite_full_disk, open_machines, recover_logs},
+    open::{Dependencies, bytes, despite_full_disk, open_machines, recover_logs, retry_full_disk},
     placement::{self, announcements},
-    recall::{ObjectReferences, leave_cold_store},
     repair::{
         Repairer, donor::Donations, exchange::RepairSource, losses, reviews::Reviews, scrubber, startup::WithoutCopy,
         worker::Worker,
     },
-    replay::{self, Progress},
+    replay::{self},
     settings::Settings,
-    state_machine::{Limits, StateMachine, position::AppliedPosition},
-    suspects::{Finder, SUSPECTS_MAX, Suspects},
+    suspects::Suspects,
     tail_cache::TailCache,
-    transport::Transport,
-    truncation,
 };
 use crate::ticks::Ticks;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use jepsen::report::{Tally, is_exercised, to_json_with};
+use jepsen::report::{Tally, is_exercised, to_json};
 use scenarios::engine::EngineKind;
 use scenarios::run::Run;
 use scenarios::runner::run_under;

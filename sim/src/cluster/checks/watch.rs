@@ -43,7 +43,7 @@ const TAIL: u64 = 64;
 pub async fn watch(cluster: &Cluster) {
     for check in 1_u64.. {
         cluster.sleep(CHECK_INTERVAL).await;
-        if cluster.violated().is_some() {
+        if cluster.broken().is_some() {
             return;
         }
         if let Err(violation) = check_periodically(cluster, check).await {

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
 use net::serve::Client;
+use sim::cluster::checks::convergence;
+use sim::cluster::checks::watch::{observations, watch};
 use sim::cluster::{Cluster, Shape};
 use sim::engine::{Engine, Options};
 use sim::fault::{Fault, Target};
@@ -36,7 +38,7 @@ fn urls(cluster: &Cluster, stream: &str) -> Vec<String> {
 /// Waits for ten election timeouts at most.
 async fn converge(cluster: &Cluster) {
     let mut waited = millis(0);
-    while let Some(pending) = cluster.pending() {
+    while let Some(pending) = convergence::pending(cluster) {
         let is_in_time = waited < cluster.shape().config.raft.election_max * 10;
         assert!(is_in_time, "{pending}; exit reasons: {:?}", cluster.exit_reasons());
         cluster.sleep(millis(100)).await;
@@ -73,7 +75,7 @@ where
 fn append_survives(seed: u64, nodes: u32, fault: Fault) -> (String, u64) {
     run_on_cluster(seed, Shape::of(nodes, 2), |cluster| {
         let watcher = cluster.clone();
-        drop(net::rt::spawn("watch", async move { watcher.watch().await }));
+        drop(net::rt::spawn("watch", async move { watch(&watcher).await }));
         async move {
             let (client, urls) = (Client::default(), urls(&cluster, "events"));
             let (first, last) = (&urls[0], &urls[urls.len() - 1]);
@@ -88,8 +90,8 @@ fn append_survives(seed: u64, nodes: u32, fault: Fault) -> (String, u64) {
             assert_eq!(call(&client, "POST", last, &[TEXT], "more").await.status(), 204);
             let read = call(&client, "GET", &format!("{first}?offset=-1"), &[TEXT], "").await;
             assert_eq!((read.status().as_u16(), &read.body()[..]), (200, &b"once more"[..]));
-            assert_eq!(cluster.violated(), None);
-            let (observations, confirmed) = cluster.observations();
+            assert_eq!(cluster.broken(), None);
+            let (observations, confirmed) = observations(&cluster);
             assert!(observations > 50 && confirmed > 0, "{observations}, {confirmed}");
         }
     })

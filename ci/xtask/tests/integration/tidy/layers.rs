@@ -25,7 +25,7 @@ const SHARED_PARENTS: &[&str] = &[
     "holdfast/src/cli/bench",
     "holdfast/src/cli/cluster",
     "holdfast/src/cli/cluster/init",
-    "node/coldstorage/src/backup/restore/history",
+    "node/coldstorage/src/backup/restore/replayed",
     "node/membership/src/cluster/roster",
     "node/policy/src/access",
     "node/policy/src/config",

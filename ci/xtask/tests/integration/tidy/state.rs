@@ -27,7 +27,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("snapshot/incoming.rs: add_found", "a generation that is not in use"),
     ("snapshot/incoming.rs: add_rows", "a generation that is not in use"),
     ("snapshot/incoming.rs: drop", "a generation that is not in use"),
-    ("start.rs: recover_logs", "the version of the layout"),
+    ("open.rs: recover_logs", "the version of the layout"),
     ("discard.rs: discard_replicas", "the index of a stopped node"),
     ("rebuild/mod.rs: copy", "a new index"),
     ("rebuild/mod.rs: fill", "a new index"),
