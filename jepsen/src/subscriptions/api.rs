@@ -7,15 +7,13 @@ use http::request::Builder;
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 
-use super::Subscribers;
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
+use super::names::{NO_READY_WORK, is_missing};
+use super::subscribers::Subscribers;
 use crate::client::{error_code, is_true, position, request, text};
 
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
-
-/// Recorded instead of `NO_PENDING_WORK` if the response says that streams are pending, but not ready.
-pub(super) const NO_READY_WORK: &str = "NO_READY_WORK";
 
 /// Recorded for a successful response that lacks a documented field. No request has a reason to get it.
 const MALFORMED: &str = "a malformed response";
@@ -246,11 +244,6 @@ fn rejection(body: &[u8]) -> String {
         Some(1..) => NO_READY_WORK.to_owned(),
         _ => error_code(body),
     }
-}
-
-/// Whether an error code says that the stream does not exist.
-pub(super) fn is_missing(code: &str) -> bool {
-    code.ends_with("not_found")
 }
 
 /// A claim response or a webhook request. They differ in the key of the token.

@@ -9,10 +9,12 @@ use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 
 use super::api::{JSON, TEXT, to_stream, to_subscription};
-use super::history::Outcome;
-use super::jobs::{JobOp, LEASE_MS, Report, Turn, WAKE_STREAM};
+use super::history::{JobOp, Outcome, Report, Turn};
+use super::jobs::JOB_QUEUE;
+use super::jobs::WAKE_STREAM;
+use super::names::JOB_LEASE_MS;
+use super::subscribers::{DRAINS_WITHIN, Subscribers};
 use super::workers::response;
-use super::{DRAINS_WITHIN, JOB_QUEUE, Subscribers};
 
 /// The subscription whose receiver has outages, but no failures of its handler.
 pub(super) const OUTAGES: &str = "receiver-outages";
@@ -81,7 +83,7 @@ impl Subscribers {
             ));
         }
         let pull = json!({
-            "type": "pull-wake", "streams": [WORKER_STREAM], "wake_stream": WAKE_STREAM, "lease_ttl_ms": LEASE_MS,
+            "type": "pull-wake", "streams": [WORKER_STREAM], "wake_stream": WAKE_STREAM, "lease_ttl_ms": JOB_LEASE_MS,
             "max_attempts": 3, "start": "earliest",
         });
         requests.push((
@@ -137,12 +139,12 @@ impl Subscribers {
         if self.one_in(5) {
             // The job outlasts its first lease, until the worker's time limit ends it.
             for _ in 0..4 {
-                self.pause(LEASE_MS / 4..LEASE_MS / 3).await;
+                self.pause(JOB_LEASE_MS / 4..JOB_LEASE_MS / 3).await;
                 drop(self.acknowledge_job(wake, json!({})).await);
             }
             self.end_turn(wake, turn, Report::Failed).await;
         } else {
-            self.pause(LEASE_MS..LEASE_MS + 100).await;
+            self.pause(JOB_LEASE_MS..JOB_LEASE_MS + 100).await;
         }
         false
     }

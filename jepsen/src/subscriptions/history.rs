@@ -6,7 +6,6 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::jobs::{JobEvent, JobOp, Report};
 use crate::history::Timestamp;
 
 /// The length of every record, in bytes. An offset from another incarnation of a stream is therefore still a record boundary.
@@ -141,6 +140,59 @@ pub(super) struct Wake {
     pub(super) has_attempts: bool,
     /// From `acked_offset` to `tail_offset`, for each stream.
     pub(super) streams: BTreeMap<String, Range<u64>>,
+}
+
+/// A request of the job queue that may have taken effect, or a failover.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct JobEvent {
+    pub(super) invoked_ns: u64,
+    /// `None` if its outcome is unknown.
+    pub(super) confirmed_ns: Option<u64>,
+    pub(super) is_after_rollback: bool,
+    /// The number of earlier rollbacks; `None` during one.
+    pub(super) era: Option<usize>,
+    pub(super) op: JobOp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum JobOp {
+    Subscribe,
+    Pause,
+    Resume,
+    Retry,
+    /// Another node has become the leader of the subscription's group.
+    Failover,
+    Claim(Turn),
+    /// The end of the wake of this generation.
+    End(u64, Report),
+    /// The generations that a claim and its repetition have got.
+    Reclaim(u64, Option<u64>),
+    /// The attempt number in a webhook whose handler never fails.
+    Webhook(u64),
+    /// After the faults, the worker lets every lease expire. It is confirmed once the stream is parked.
+    HangUntilParked,
+}
+
+/// A wake, which has one stream.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct Turn {
+    pub(super) generation: u64,
+    pub(super) stream: String,
+    pub(super) acked: u64,
+    pub(super) attempt: u64,
+    /// Whether it lists the close, and all jobs that are left fit into it.
+    pub(super) is_last: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Report {
+    /// The cursor moves to this offset.
+    Done(u64),
+    Failed,
+    Parked,
+    Interrupted,
 }
 
 impl History {

@@ -4,68 +4,20 @@
 
 use bytes::Bytes;
 use http::Method;
-use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::Subscribers;
 use super::api::{JSON, TEXT, offset, offset_text, to_stream, to_subscription};
-use super::history::Outcome;
+use super::history::{JobEvent, JobOp, Outcome, Report, Turn};
+use super::names::{JOB_LEASE_MS, JOB_STREAMS};
+use super::subscribers::Subscribers;
 
 /// The id of the job queue's subscription.
 pub const JOB_QUEUE: &str = "job-queue";
-
-/// It outlasts most failovers.
-pub(super) const LEASE_MS: u64 = 3000;
-
-pub(super) const STREAMS: [&str; 4] = ["batches/0", "batches/1", "batches/2", "batches/3"];
 
 /// The content of each stream. Each byte is a job.
 const JOBS: &[u8] = b"1234";
 
 pub(super) const WAKE_STREAM: &str = "wakes/job-queue";
-
-/// A request of the job queue that may have taken effect, or a failover.
-#[derive(Clone, Debug, Serialize)]
-pub(super) struct JobEvent {
-    pub(super) invoked_ns: u64,
-    /// `None` if its outcome is unknown.
-    pub(super) confirmed_ns: Option<u64>,
-    pub(super) is_after_rollback: bool,
-    /// The number of earlier rollbacks; `None` during one.
-    pub(super) era: Option<usize>,
-    pub(super) op: JobOp,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum JobOp {
-    Subscribe,
-    Pause,
-    Resume,
-    Retry,
-    /// Another node has become the leader of the subscription's group.
-    Failover,
-    Claim(Turn),
-    /// The end of the wake of this generation.
-    End(u64, Report),
-    /// The generations that a claim and its repetition have got.
-    Reclaim(u64, Option<u64>),
-    /// The attempt number in a webhook whose handler never fails.
-    Webhook(u64),
-    /// After the faults, the worker lets every lease expire. It is confirmed once the stream is parked.
-    HangUntilParked,
-}
-
-/// A wake, which has one stream.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Turn {
-    pub(super) generation: u64,
-    pub(super) stream: String,
-    pub(super) acked: u64,
-    pub(super) attempt: u64,
-    /// Whether it lists the close, and all jobs that are left fit into it.
-    pub(super) is_last: bool,
-}
 
 impl Turn {
     pub(super) fn of(wake: &Value) -> Option<Self> {
@@ -79,16 +31,6 @@ impl Turn {
             is_last: listed["closed"] == true && acked + 1 >= JOBS.len() as u64,
         })
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Report {
-    /// The cursor moves to this offset.
-    Done(u64),
-    Failed,
-    Parked,
-    Interrupted,
 }
 
 impl Subscribers {
@@ -114,7 +56,10 @@ impl Subscribers {
                     self.pause(200..1000).await;
                     self.operate_jobs("/resume", JobOp::Resume).await;
                 }
-                1 => self.close(STREAMS[self.random(0..STREAMS.len() as u64) as usize]).await,
+                1 => {
+                    self.close(JOB_STREAMS[self.random(0..JOB_STREAMS.len() as u64) as usize])
+                        .await
+                }
                 2 => self.operate_jobs("/resume", JobOp::Resume).await,
                 _ => self.operate_jobs("/retry", JobOp::Retry).await,
             }
@@ -125,7 +70,7 @@ impl Subscribers {
     pub(super) async fn drain_jobs(&self) {
         while !self.are_jobs_finished() {
             self.install_jobs().await;
-            for stream in STREAMS {
+            for stream in JOB_STREAMS {
                 self.close(stream).await;
             }
             self.operate_jobs("/resume", JobOp::Resume).await;
@@ -190,13 +135,13 @@ impl Subscribers {
     /// Creates the streams, and then the subscription. Returns whether that is confirmed.
     async fn install_jobs(&self) -> bool {
         self.create_stream(WAKE_STREAM, JSON).await;
-        for stream in STREAMS {
+        for stream in JOB_STREAMS {
             let request = to_stream(Method::PUT, stream).header("Content-Type", TEXT);
             // It may be closed already. One that is missing is created at the end of the run.
             drop(self.send(request, Bytes::from_static(JOBS)).await);
         }
         let config = json!({
-            "type": "pull-wake", "pattern": "batches/*", "wake_stream": WAKE_STREAM, "lease_ttl_ms": LEASE_MS,
+            "type": "pull-wake", "pattern": "batches/*", "wake_stream": WAKE_STREAM, "lease_ttl_ms": JOB_LEASE_MS,
             "concurrency": 3, "max_attempts": 3, "start": "earliest", "wake_on_close": true,
         });
         let invoked_ns = self.transport.now_ns();

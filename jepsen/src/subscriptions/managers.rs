@@ -2,14 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::Subscribers;
 use super::api::{JSON, Route};
 use super::history::{Op, Outcome};
-use super::pools::{CONCURRENCY_MAX, PULL_POOL, WEBHOOK_POOL, is_pool};
-use super::writers::{recreated, stable};
-
-/// The lease of every subscription. It is short, so that stalled workers often lose it.
-pub(super) const LEASE_MS: u64 = 1500;
+use super::names::{CONCURRENCY_MAX, LEASE_MS, PULL_POOL, WEBHOOK_POOL, is_pool, stable};
+use super::subscribers::Subscribers;
+use super::writers::recreated;
 
 /// Attempts to finish a change after the run was stopped. The first may meet a stale connection.
 const FINAL_ATTEMPTS: usize = 2;

@@ -3,31 +3,13 @@
 use http::Method;
 use serde_json::{Value, json};
 
-use super::Subscribers;
 use super::api::offset_text;
 use super::history::{Event, Op, Outcome, Wake};
-use super::managers::LEASE_MS;
-
-pub(super) const PULL_POOL: &str = "pull-pool";
-pub(super) const WEBHOOK_POOL: &str = "webhook-pool";
-
-/// The highest concurrency of a pool.
-pub(super) const CONCURRENCY_MAX: u64 = 3;
-
-/// The stream that no consumer of a pool acknowledges. Only the operator moves its cursor.
-pub(super) const POISON: &str = "feeds/poison/0";
+use super::names::{CONCURRENCY_MAX, LEASE_MS, POISON, is_pool};
+use super::subscribers::Subscribers;
 
 /// A delay that outlasts the run, in milliseconds.
 const FOR_GOOD_MS: u64 = 3_600_000;
-
-pub(super) fn is_pool(id: &str) -> bool {
-    [PULL_POOL, WEBHOOK_POOL].contains(&id)
-}
-
-/// Whether the consumers of a subscription fail on a stream.
-pub(super) fn is_poison(id: &str, stream: &str) -> bool {
-    is_pool(id) && stream == POISON
-}
 
 /// Whether a wake lists data on which its consumer fails.
 pub(super) fn is_poisoned(id: &str, wake: &Wake) -> bool {

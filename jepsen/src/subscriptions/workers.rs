@@ -5,12 +5,12 @@ use futures_util::future::{join, join_all};
 use http::{Response, StatusCode, header::RETRY_AFTER};
 use serde_json::{Value, json};
 
-use super::Subscribers;
-use super::api::{NO_READY_WORK, Page, Route, acks_json, parse_wake};
+use super::api::{Page, Route, acks_json, parse_wake};
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
-use super::managers::{LEASE_MS, wake_stream};
-use super::pools::{is_poison, is_poisoned, is_pool};
-use super::writers::RECREATED;
+use super::managers::wake_stream;
+use super::names::{LEASE_MS, NO_READY_WORK, RECREATED, is_poison, is_pool};
+use super::pools::is_poisoned;
+use super::subscribers::Subscribers;
 
 /// An offset beyond the tail of every stream.
 const BEYOND_TAIL: u64 = 1 << 40;

@@ -1,23 +1,15 @@
 //! Writers of the subscribed streams.
 
-use super::Subscribers;
-use super::api::{TEXT, is_missing};
+use super::api::TEXT;
 use super::history::Outcome;
+use super::names::{RECREATED, STABLE_STREAMS, is_missing, stable};
+use super::subscribers::Subscribers;
 
-pub(super) const STABLE_STREAMS: u64 = 3;
 const RECREATED_STREAMS: u64 = 2;
 const BURST_STREAMS: u64 = 100;
 
-/// The prefix of the streams that are deleted and created again.
-pub(super) const RECREATED: &str = "feeds/recreated/";
-
 /// The stream that shows that idle subscriptions still wake at the end of the run.
 pub(super) const LAST: &str = "feeds/burst/last";
-
-/// A stream that is written throughout the run.
-pub(super) fn stable(number: u64) -> String {
-    format!("feeds/stable/{number}")
-}
 
 pub(super) fn recreated(number: u64) -> String {
     format!("{RECREATED}{number}")

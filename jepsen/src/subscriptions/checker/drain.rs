@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::wake_delivery::final_records;
 use crate::subscriptions::history::{History, Outcome};
-use crate::subscriptions::pools::is_poison;
+use crate::subscriptions::names::is_poison;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     first_stall(history, |_, _| true).map_or(Ok(()), |record| {
@@ -48,7 +48,7 @@ mod tests {
     use super::super::history_builder::{STREAM, pool};
     use super::*;
     use crate::subscriptions::history::Op;
-    use crate::subscriptions::pools::POISON;
+    use crate::subscriptions::names::POISON;
 
     #[test]
     fn a_known_backlog_must_drain_whatever_another_stream_does() {

@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::by_subject;
 use super::maxima::{Entry, Maxima};
+use super::subjects::by_subject;
 use crate::subscriptions::history::{Event, History, Op, Wake};
-use crate::subscriptions::pools::{CONCURRENCY_MAX, is_pool};
+use crate::subscriptions::names::{CONCURRENCY_MAX, is_pool};
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     for era in history.eras() {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::by_subject;
 use super::links::{Cause, links};
 use super::maxima::Maxima;
+use super::subjects::by_subject;
 use crate::subscriptions::history::{Event, History, Op};
-use crate::subscriptions::pools::is_pool;
+use crate::subscriptions::names::is_pool;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     for era in history.eras() {

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use super::by_subject;
 use super::maxima::Maxima;
+use super::subjects::by_subject;
 use super::wake_delivery::may_be_recreated;
 use crate::subscriptions::history::{Event, History};
 

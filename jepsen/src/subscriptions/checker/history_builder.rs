@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::subscriptions::history::{Ack, History, Op, Outcome, RECORD_LEN, Wake};
-use crate::subscriptions::pools::PULL_POOL;
+use crate::subscriptions::names::PULL_POOL;
 
 const ID: &str = "subscription";
 pub(super) const STREAM: &str = "feeds/a";

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::subscriptions::history::History;
-use crate::subscriptions::jobs::{JobEvent, JobOp, LEASE_MS, Report, STREAMS, Turn};
+use crate::subscriptions::history::{History, JobEvent, JobOp, Report, Turn};
+use crate::subscriptions::names::{JOB_LEASE_MS, JOB_STREAMS};
 
 /// How long a lease certainly lasts if the clocks are right.
-const LEASE_NS: u64 = (LEASE_MS - 100) * 1_000_000;
+const LEASE_NS: u64 = (JOB_LEASE_MS - 100) * 1_000_000;
 
 impl JobEvent {
     fn returned_ns(&self) -> u64 {
@@ -152,7 +152,7 @@ pub(super) fn check_completion(history: &History) -> Result<(), String> {
         return Ok(());
     }
     let mut reached = BTreeMap::new();
-    let mut unfinished = BTreeSet::from(STREAMS);
+    let mut unfinished = BTreeSet::from(JOB_STREAMS);
     for Claimed { turn, end, .. } in wakes(history) {
         let reached: &mut u64 = reached.entry(&turn.stream).or_default();
         if turn.acked > *reached {
@@ -190,7 +190,7 @@ mod tests {
     fn turn(generation: u64, attempt: u64) -> Turn {
         Turn {
             generation,
-            stream: STREAMS[0].to_owned(),
+            stream: JOB_STREAMS[0].to_owned(),
             acked: 0,
             attempt,
             is_last: true,
@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn a_skipped_job_and_a_missing_close_are_found() {
         for (acked, is_last, is_valid) in [(0, true, true), (1, true, false), (0, false, false)] {
-            let work = STREAMS.map(|stream| {
+            let work = JOB_STREAMS.map(|stream| {
                 [
                     JobOp::Claim(Turn {
                         stream: stream.to_owned(),

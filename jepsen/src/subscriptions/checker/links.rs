@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::by_subject;
 use super::maxima::Maxima;
+use super::subjects::by_subject;
 use crate::subscriptions::history::{Event, History, Op, Outcome};
-use crate::subscriptions::pools::is_poison;
+use crate::subscriptions::names::is_poison;
 
 /// A link within one era.
 pub(super) struct Link<'a> {

@@ -15,12 +15,11 @@ mod order;
 mod rejections;
 mod seeks;
 mod single_delivery;
+mod subjects;
 mod wake_delivery;
 
-use std::collections::BTreeMap;
-
 pub use self::rejections::{EarlyEnd, early_lease_ends};
-use super::history::{Event, History};
+use super::history::History;
 use crate::verdict::{CheckResult, Verdict};
 
 /// A property of subscription histories.
@@ -79,13 +78,4 @@ pub(super) fn is_drained(history: &History) -> bool {
 /// Whether the job queue has no work left, or does not exist.
 pub(super) fn are_jobs_finished(history: &History) -> bool {
     jobs::check_completion(history).is_ok()
-}
-
-/// The events of each stream and subscription. Their names are distinct.
-fn by_subject<'a>(events: impl IntoIterator<Item = &'a Event>) -> BTreeMap<&'a str, Vec<&'a Event>> {
-    let mut subjects: BTreeMap<&str, Vec<&Event>> = BTreeMap::new();
-    for event in events {
-        subjects.entry(event.subject.as_str()).or_default().push(event);
-    }
-    subjects
 }

@@ -2,7 +2,7 @@
 
 use super::links::{Link, links};
 use crate::subscriptions::history::{Event, History};
-use crate::subscriptions::pools::is_pool;
+use crate::subscriptions::names::is_pool;
 
 pub(super) fn check(history: &History) -> Result<(), String> {
     for link in links(history).iter().filter(|link| is_pool(link.subscription)) {

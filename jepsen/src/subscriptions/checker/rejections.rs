@@ -3,12 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::by_subject;
-use crate::subscriptions::api::{NO_READY_WORK, is_missing};
+use super::subjects::by_subject;
 use crate::subscriptions::history::{Event, History, Op, Outcome};
-use crate::subscriptions::managers::LEASE_MS;
-use crate::subscriptions::pools::is_pool;
-use crate::subscriptions::writers::RECREATED;
+use crate::subscriptions::names::{LEASE_MS, NO_READY_WORK, RECREATED, is_missing, is_pool};
 
 /// How much earlier than its duration a lease may end: clocks count whole milliseconds, and may tick in steps.
 const MARGIN_MS: u64 = 50;

@@ -1,7 +1,7 @@
 //! After a seek, a cursor is where the operator has put it, until a later wake moves it. No wake in flight does.
 
-use super::by_subject;
 use super::links::acked_offset;
+use super::subjects::by_subject;
 use crate::subscriptions::history::{Event, History, Op, Outcome};
 
 pub(super) fn check(history: &History) -> Result<(), String> {

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::by_subject;
 use super::links::{links, removes_link, requests_link};
 use super::maxima::Maxima;
+use super::subjects::by_subject;
 use crate::subscriptions::history::{Event, History, Op, Outcome, RECORD_LEN};
-use crate::subscriptions::pools::is_poison;
+use crate::subscriptions::names::is_poison;
 
 /// A record that exists at the end of the run, and that a subscription must hand to a worker.
 pub(super) struct FinalRecord<'a> {

@@ -1,5 +1,5 @@
 //! Modules form layers: siblings, and the code of their parent, import each other without cycles. That is checked
-//! in every directory of the product, and for the top-level modules of all other crates.
+//! in every directory of the product and of `jepsen/src/subscriptions`, and for the top-level modules of all other crates.
 //!
 //! A re-export is not an import. A path that goes through one counts as an import of the module that defines the item.
 
@@ -260,11 +260,11 @@ fn modules_import_each_other_without_cycles() {
     for (package, files) in &*SOURCES {
         let modules = Crate::new(files);
         broken.extend(find_cycle(&modules.graph(&[])).map(|cycle| format!("{package}/src: {cycle}")));
-        if !product().contains(package) {
-            continue;
-        }
         for parent in modules.0.keys() {
             let directory = format!("{package}/src/{}", parent.join("/"));
+            if !product().contains(package) && !directory.starts_with("jepsen/src/subscriptions") {
+                continue;
+            }
             let mut graph = modules.graph(parent);
             if find_cycle(&graph).is_some() && needless.remove(directory.as_str()) {
                 graph.remove(PARENT);
