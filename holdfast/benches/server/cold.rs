@@ -1,11 +1,7 @@
-//! Cost of moving data to a bucket. By default the bucket is served by moto, a Python process on the
-//! same cores, so requests to it are slower than to a real store.
+//! Cost of moving data to a bucket.
 
-use std::fs;
 use std::path::Path;
-use std::process::Command;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use harness::Server;
@@ -14,41 +10,9 @@ use http_body_util::Full;
 use net::serve::Client;
 use serde_json::{Value, json};
 
-use crate::cpu_timer::CpuTimer;
 use crate::load::Load;
-use crate::moto::Moto;
 use crate::processes::{Usage, cpu_us, cpu_us_of, start};
-use crate::{KIB, answer, report, sink, write_large};
-
-/// A bucket, and nodes that use it.
-struct Bucket {
-    moto: Arc<Moto>,
-    folder: tempfile::TempDir,
-}
-
-impl Bucket {
-    fn new() -> Self {
-        Self {
-            moto: Moto::shared(),
-            folder: tempfile::tempdir().expect("a folder"),
-        }
-    }
-
-    fn folder(&self) -> &Path {
-        self.folder.path()
-    }
-
-    /// Starts a node with these settings.
-    fn start(&self, name: &str, settings: &str) -> Server {
-        start(self.folder(), name, 1, settings).remove(0)
-    }
-
-    /// The settings for the bucket.
-    fn sections(&self, prefix: &str, cold: &str) -> String {
-        let endpoint = self.moto.options("").endpoint.expect("it has one");
-        sections(&endpoint, prefix, cold)
-    }
-}
+use crate::{report, sink};
 
 /// The settings for a bucket of this server.
 pub(crate) fn sections(endpoint: &str, prefix: &str, cold: &str) -> String {

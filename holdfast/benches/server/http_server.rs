@@ -1,24 +1,15 @@
-//! HTTP servers in the process of the benchmark: one that does nothing, and what other ones are made of.
+//! HTTP servers in the process of the benchmark.
 
 use std::convert::Infallible;
 use std::future::Future;
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use net::rt;
 use net::serve::{Limits, Protocol, Shutdown, serve_connection};
-
-/// Starts a server that reads the body and answers 204. It shows the limit of the load generator and the machine.
-pub(crate) async fn serve() -> String {
-    serve_with(|request: Request<Incoming>| async {
-        let _ = request.into_body().collect().await;
-        response(204, Bytes::new())
-    })
-    .await
-}
 
 /// Starts a server that runs until the end of the benchmark, and returns its address.
 pub(crate) async fn serve_with<F>(answer: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static) -> String

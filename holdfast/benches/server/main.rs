@@ -6,7 +6,7 @@
 //! - `PEER=durable-streams-server`, `REDIS_SERVER=redis-server` and `NATS_SERVER=nats-server` in the environment add these
 //!   servers to `compare`.
 //! - `SERVER=PATH` measures another build of `holdfast`.
-//! - `BASELINE=PATH` names a build of `holdfast` that `compare` also measures.
+//! - `BASELINE=PATH` names a build of `holdfast` that `compare` and `placement-cpu` also measure.
 
 // A benchmark belongs to no node: it uses the clock, files and processes of the machine.
 #![expect(
@@ -22,12 +22,9 @@ mod copy;
 mod cpu_timer;
 #[path = "../../src/cli/bench/generator.rs"]
 mod generator;
+mod http_server;
 mod live;
 mod load;
-#[expect(dead_code, reason = "tests of storage use all of it")]
-#[path = "../../../storage/s3/tests/moto/mod.rs"]
-mod moto;
-mod null;
 mod placement;
 mod pools;
 mod processes;
@@ -47,13 +44,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
-use harness::{Server, ports};
+use harness::Server;
 use http::Request;
 use http_body_util::Full;
-use live::FanOut;
 use load::Load;
 use net::serve::Client;
-use processes::{Usage, cpu_us};
+use processes::Usage;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -133,56 +129,6 @@ fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
 
 fn start_one(folder: &Path) -> Server {
     processes::start(folder, "data", 1, "").remove(0)
-}
-
-/// Appends to `nodes` nodes. If there is another server, it gets the same load before and after: the speed of a machine changes
-/// within minutes, but the ratio hardly does.
-async fn append(name: &str, nodes: usize, load: &Load) {
-    let peer = async || {
-        let folder = tempfile::tempdir().expect("a folder");
-        let peer = processes::peer(folder.path())?;
-        Some(append_to("append-peer", vec![peer], load).await)
-    };
-    let before = peer().await;
-    let folder = tempfile::tempdir().expect("a folder");
-    let cost = append_to(name, processes::start(folder.path(), "data", nodes, ""), load).await;
-    if let (Some(before), Some(after)) = (before, peer().await) {
-        let times = cost / f64::midpoint(before, after);
-        let sentence = format!("{times:.1} times the CPU an append of the other server");
-        report(name, &sentence, json!({ "times_the_cpu_of_peer": times }));
-    }
-}
-
-/// Appends to these servers, then to one that does nothing. Returns the CPU time for an append in µs.
-async fn append_to(name: &str, servers: Vec<Server>, load: &Load) -> f64 {
-    let authorities = processes::authorities(&servers);
-    // Warms up before the measurement.
-    Load {
-        span: Duration::from_secs(3),
-        ..*load
-    }
-    .append(&authorities)
-    .await;
-    let before = cpu_us(&servers);
-    let run = load.append(&authorities).await;
-    let per_append = (cpu_us(&servers) - before) as f64 / run.acknowledged().max(1) as f64;
-    let null = null::serve().await;
-    let ceiling = Load {
-        span: Duration::from_secs(3),
-        ..*load
-    }
-    .append(&[null])
-    .await;
-    let ratio = run.per_second() / ceiling.per_second();
-    report(
-        name,
-        &format!(
-            "{} · {per_append:.0} µs CPU an append · {ratio:.2} of a server that does nothing",
-            run.sentence()
-        ),
-        run.figures(Some(json!({ "cpu_us_per_append": per_append, "ratio_to_null": ratio }))),
-    );
-    per_append
 }
 
 async fn idle() {

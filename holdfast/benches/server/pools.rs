@@ -1,27 +1,22 @@
 //! Pools of pull-wake workers, and their throughput.
 
-use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use harness::Server;
 use http::{Request, Response, request::Builder};
 use http_body_util::Full;
 use net::{rt, serve::Client};
 use serde_json::{Value, json};
-use tokio::sync::Notify;
 
 use crate::cpu_timer::CpuTimer;
 use crate::load::{Load, connection};
-use crate::processes::{self, Usage};
-use crate::{quartiles, report};
+use crate::processes::{self};
+use crate::report;
 
 const SUBSCRIPTION: &str = "__ds/subscriptions/pool";
 const WAKE_STREAM: &str = "wakes";
-
-/// The stream whose job is slow.
-const SLOW: &str = "jobs/slow";
 
 pub(crate) const EMPTY_JOB_WORKERS: usize = 32;
 
@@ -132,28 +127,6 @@ impl<'a> Worker<'a> {
             jobs += 1;
         }
         f64::from(jobs) / began.elapsed().as_secs_f64()
-    }
-
-    /// Follows the wake stream, and announces the start of each job outside [`SLOW`]. It never returns.
-    async fn serve(&self, slow_job: Duration, started: &Notify) {
-        loop {
-            let head = self.send(self.request("HEAD", WAKE_STREAM), &Value::Null).await;
-            let Some(wake) = self.claim().await else {
-                let offset = head.headers()["stream-next-offset"].to_str().expect("an offset");
-                self.call(
-                    "GET",
-                    &format!("{WAKE_STREAM}?offset={offset}&live=long-poll"),
-                    &Value::Null,
-                )
-                .await;
-                continue;
-            };
-            match text(&wake["streams"][0]["path"]) {
-                SLOW => rt::sleep(slow_job).await,
-                _ => started.notify_one(),
-            }
-            self.finish(&wake, text(&wake["streams"][0]["tail_offset"])).await;
-        }
     }
 }
 

@@ -156,3 +156,9 @@ fn start_program(program: OsString, folder: &Path, name: &str, nodes: usize, set
     harness::start_all(&mut servers).unwrap();
     servers
 }
+
+/// Starts the build in `BASELINE`, if that is set.
+pub(crate) fn start_baseline(folder: &Path, nodes: usize, settings: &str) -> Option<Vec<Server>> {
+    let program = std::env::var_os("BASELINE")?;
+    Some(start_program(program, folder, "baseline", nodes, settings))
+}

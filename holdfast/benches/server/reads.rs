@@ -1,22 +1,15 @@
 //! The cost of opening a long stream.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
-use net::rt;
 use net::serve::Client;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::answer::Reader;
-use crate::cpu_timer::CpuTimer;
-use crate::generator::paced;
 use crate::load::{connection, send};
-use crate::processes::{self, Usage};
+use crate::processes::{self};
 use crate::report;
 
 /// Messages per append of a long stream.

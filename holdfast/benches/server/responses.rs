@@ -4,15 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use harness::Server;
-use net::rt;
-use serde_json::json;
 
-use crate::answer::Reader;
-use crate::cpu_timer::CpuTimer;
-use crate::load::stream_name;
 use crate::subscriber::TOKEN_BYTES;
 use crate::tokens::{self, Writer};
-use crate::{processes, report};
 
 /// Per response.
 pub(crate) const TOKENS: u64 = 1000;

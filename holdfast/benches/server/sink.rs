@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 
-use crate::null::{response, serve_with};
+use crate::http_server::{response, serve_with};
 
 /// Keys per page, as in S3.
 const PAGE: usize = 1000;

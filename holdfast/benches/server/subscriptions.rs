@@ -1,6 +1,5 @@
 //! The rate and latency of webhooks.
 
-use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,8 +15,8 @@ use tokio::sync::Notify;
 
 use crate::generator::{closed_loop, run_clients};
 use crate::load::{Load, RequestError, connection, send};
-use crate::processes::{self, Usage};
-use crate::{null, quartiles, report, start_one};
+use crate::processes::{self};
+use crate::{http_server, quartiles, report};
 
 /// Webhooks of three nodes. Each of `count` subscriptions has one stream, and a writer that appends and waits for the webhook.
 pub(crate) async fn wakes(count: usize) {
@@ -114,12 +113,12 @@ impl Writer {
 
 /// Starts a receiver that completes every wake, and announces a request to `/N` at `arrivals[N]`.
 async fn start_receiver(arrivals: Arc<[Notify]>) -> String {
-    null::serve_with(move |request: Request<Incoming>| {
+    http_server::serve_with(move |request: Request<Incoming>| {
         let number: usize = request.uri().path()[1..].parse().expect("a number");
         arrivals[number].notify_waiters();
         async {
             let _ = request.into_body().collect().await;
-            null::response(200, Bytes::from_static(br#"{"done":true}"#))
+            http_server::response(200, Bytes::from_static(br#"{"done":true}"#))
         }
     })
     .await

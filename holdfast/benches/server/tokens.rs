@@ -1,8 +1,7 @@
 //! Token streaming: many JSON streams, each with one idempotent producer of short messages and one SSE reader, which is
 //! on another node of a cluster.
 //!
-//! A message's latency counts from the time at which it was due, so a writer
-//! that falls behind cannot hide a slow server.
+//! A message's latency counts from the time at which it was due, so a writer that falls behind cannot hide a slow server.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,19 +15,11 @@ use http::Request;
 use net::rt;
 use net::serve::Client;
 use serde::Serialize;
-use serde_json::json;
 
 use crate::cpu_timer::CpuTimer;
 use crate::generator::Measurements;
 use crate::load::{connection, send, stream_name};
-use crate::processes::{kill, peer, start, start_baseline};
-use crate::report;
 use crate::subscriber::{Subscriber, token};
-
-const P99_MAX: Duration = Duration::from_millis(50);
-
-/// The search ends after so many consecutive steps above [`P99_MAX`]: a single one may be a pause of the machine.
-const MISSES_MAX: usize = 2;
 
 /// The result of one step.
 #[derive(Serialize)]
@@ -40,60 +31,6 @@ pub(crate) struct Step {
     p50_us: u64,
     pub(crate) p99_us: u64,
     pub(crate) cpu_us_per_message: f64,
-}
-
-impl Step {
-    fn is_fast(&self) -> bool {
-        Duration::from_micros(self.p99_us) < P99_MAX
-    }
-}
-
-/// The search for the highest rate of one cluster.
-struct Search {
-    label: &'static str,
-    servers: Vec<Server>,
-    writers: Vec<Writer>,
-    steps: Vec<Step>,
-}
-
-impl Search {
-    async fn new(label: &'static str, servers: Vec<Server>, streams: usize) -> Self {
-        let writers = create_writers(&servers, streams).await;
-        Self {
-            label,
-            servers,
-            writers,
-            steps: Vec::new(),
-        }
-    }
-
-    fn has_ended(&self) -> bool {
-        self.steps.iter().rev().take_while(|step| !step.is_fast()).count() >= MISSES_MAX
-    }
-
-    /// Reports the highest rate, and stops the servers.
-    fn finish(self) {
-        let Self { label, steps, .. } = &self;
-        let sentence = match steps.iter().rfind(|step| step.is_fast()) {
-            Some(step) => format!(
-                "{label}: {:.0} messages/s · p50 {:.1} ms · p99 {:.1} ms · {:.0} µs CPU a message",
-                step.per_second,
-                step.p50_us as f64 / 1e3,
-                step.p99_us as f64 / 1e3,
-                step.cpu_us_per_message
-            ),
-            None => format!(
-                "{label}: p99 above {P99_MAX:?} even at {:.0} messages/s",
-                steps[0].per_second
-            ),
-        };
-        report(
-            "token-streaming",
-            &sentence,
-            json!({ "servers": label, "steps": steps }),
-        );
-        kill(self.servers);
-    }
 }
 
 /// Creates streams, and returns their writers.

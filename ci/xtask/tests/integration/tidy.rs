@@ -592,7 +592,7 @@ fn the_simulation_of_a_feature_stays_in_its_module() {
         let paths = text.split(|it: char| !it.is_alphanumeric() && it != '_' && it != ':');
         let used: BTreeSet<&str> = paths.flat_map(|path| path.rsplit("::").skip(1)).collect();
         for module in &modules {
-            if used.contains(module) && !path.starts_with(sources.join(module)) {
+            if used.contains(module) && !path.with_extension("").starts_with(sources.join(module)) {
                 broken.push(format!("{} uses `{module}`", relative(&path)));
             }
         }
