@@ -11,7 +11,7 @@ use net::serve::Client;
 use serde_json::{Value, json};
 
 use crate::load::Load;
-use crate::processes::{Usage, cpu_us, cpu_us_of, start};
+use crate::processes::{cpu_us, cpu_us_of, start};
 use crate::{report, sink};
 
 /// The settings for a bucket of this server.

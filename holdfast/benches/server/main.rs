@@ -51,7 +51,6 @@ use load::Load;
 use net::serve::Client;
 use processes::Usage;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const KIB: usize = 1024;
 

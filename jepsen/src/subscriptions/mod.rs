@@ -30,7 +30,6 @@ pub use self::jobs::JOB_QUEUE;
 use self::managers::{Definition, Kind};
 use self::subscribers::DRAINS_WITHIN;
 pub use self::subscribers::{Options, Subscribers};
-use crate::transport::Transport;
 
 /// How long [`Subscribers::run`] continues after the stop signal, at most, with the default [`Options`].
 pub const FINISHES_WITHIN: Duration = Duration::from_secs(200);

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::FutureExt;
 use rand::{Rng, RngExt};
 
 use super::history::{History, Wake};

@@ -5,7 +5,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::future::{self, Either, FutureExt};
+use futures_util::future::{self, Either};
 use net::clock::Clock;
 use net::rt::{self, Instant};
 use node_model::ids::GroupId;
