@@ -12,7 +12,6 @@
 //! | `liveness` | when progress is due, and how soon a failed leader is replaced |
 //! | `finding` | observations that are violations unless a fault explains them |
 //! | `one_history` | the property that no two nodes serve different histories |
-//! | [`names`] | current and original names of scenarios and properties |
 //! | [`exemptions`] | why checks are skipped |
 //! | [`engine`] | the engines that run the simulation |
 //! | [`transport`] | the clients' HTTP over simulated sockets |

@@ -88,7 +88,7 @@ impl Run {
         failed.min_by_key(|result| matches!(result.verdict, Verdict::Unknown { .. }))
     }
 
-    /// Whether the property with this current or original name is violated.
+    /// Whether the property with this name is violated.
     #[must_use]
     pub fn violates(&self, property: &str) -> bool {
         let mut results = self.results.iter();

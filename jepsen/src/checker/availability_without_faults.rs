@@ -6,7 +6,7 @@ use crate::exemption::Exemption;
 use crate::history::{Ending, Event, History, Refusal, node_name};
 use crate::verdict::Verdict;
 
-/// The [original name](crate::names) of the property.
+/// The name of the property.
 pub const NAME: &str = "availability-without-faults";
 
 /// Checks the calls that ended before this time of the run, in nanoseconds.

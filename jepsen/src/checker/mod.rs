@@ -94,7 +94,7 @@ pub const PROPERTIES: [Property; 20] = [
     minimum_activity::PROPERTY,
 ];
 
-/// A property by its current or original name.
+/// A property by its name.
 #[must_use]
 pub fn property(name: &str) -> Option<Property> {
     PROPERTIES.into_iter().find(|property| property.name == name)

@@ -344,3 +344,9 @@ pub(super) fn offset(value: &Value) -> Option<u64> {
 pub(super) fn offset_text(offset: u64) -> String {
     format!("{offset:020}")
 }
+
+pub(super) fn response(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {
+    let mut response = Response::new(body.into());
+    *response.status_mut() = status;
+    response
+}

@@ -8,13 +8,12 @@ use futures_util::future::{join, select};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 
-use super::api::{JSON, TEXT, to_stream, to_subscription};
+use super::api::{JSON, TEXT, response, to_stream, to_subscription};
 use super::history::{JobOp, Outcome, Report, Turn};
 use super::jobs::JOB_QUEUE;
 use super::jobs::WAKE_STREAM;
 use super::names::JOB_LEASE_MS;
 use super::subscribers::{DRAINS_WITHIN, Subscribers};
-use super::workers::response;
 
 /// The subscription whose receiver has outages, but no failures of its handler.
 pub(super) const OUTAGES: &str = "receiver-outages";

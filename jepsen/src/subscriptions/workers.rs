@@ -5,7 +5,7 @@ use futures_util::future::{join, join_all};
 use http::{Response, StatusCode, header::RETRY_AFTER};
 use serde_json::{Value, json};
 
-use super::api::{Page, Route, acks_json, parse_wake};
+use super::api::{Page, Route, acks_json, parse_wake, response};
 use super::history::{Ack, Op, Outcome, RECORD_LEN, Wake};
 use super::managers::wake_stream;
 use super::names::{LEASE_MS, NO_READY_WORK, RECREATED, is_poison, is_pool};
@@ -323,10 +323,4 @@ impl Subscribers {
         let now_ns = self.transport.now_ns();
         self.shared().history.record(id, op, outcome, now_ns);
     }
-}
-
-pub(super) fn response(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {
-    let mut response = Response::new(body.into());
-    *response.status_mut() = status;
-    response
 }
