@@ -75,12 +75,12 @@ pub(super) const KNOWN: &[KnownDifference] = &[
         explains: |case| case.of_stream("link_type") == ["", "glob"] && case.of_stream("has_pending") == ["", "false"],
     },
     KnownDifference {
-        request: "a stream in a claim or a webhook request",
-        ours: "also has `incarnation`",
+        request: "PUT and GET of a subscription without `fork_start`",
+        ours: "`fork_start` is `fork_offset`",
         theirs: "no such field",
-        reason: "a worker must not read the middle of a recreated stream",
+        reason: "a fork must not repeat the jobs of its source",
         diverges: false,
-        explains: |case| case.key.ends_with("/incarnation") && case.is_only_ours(),
+        explains: |case| case.key == "/fork_start" && case.is_only_ours(),
     },
     KnownDifference {
         request: "a wake",
