@@ -121,6 +121,28 @@ async fn restored(store: &Arc<FaultyStore>) -> Vec<u8> {
     data
 }
 
+#[test]
+fn a_stop_before_the_store_is_verified_completes_the_backup() {
+    within(async {
+        let (store, mut config) = (Arc::<FaultyStore>::default(), single_node());
+        let node = on(&store);
+        audited(&mut config);
+        let server = Server::start(config.clone(), node.clone()).await;
+        write(&server).await;
+        assert_eq!(request_backup(&server, &[]).await.0, 200);
+        server.node.shutdown(Duration::from_secs(5)).await;
+
+        store.unreachable.set("/owner/claim-", 0);
+        let server = Server::start(config, node).await;
+        until_status(&server, "/readyz/cluster", 200).await;
+        server.append("a", DATA).await;
+        assert!(!server.node.service().cold.as_ref().unwrap().is_verified());
+        store.unreachable.clear();
+        server.node.shutdown(Duration::from_secs(5)).await;
+        assert_eq!(restored(&store).await, DATA.repeat(1001));
+    });
+}
+
 async fn text_at(server: &Server, path: &str) -> String {
     String::from_utf8_lossy(server.call_at("GET", path, &[], b"").await.body()).into_owned()
 }

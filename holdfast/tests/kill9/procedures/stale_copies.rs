@@ -41,10 +41,12 @@ fn an_older_copy_of_a_single_node_replaces_its_original_only_with_consent() {
         }
         cluster[1].start_ready();
         write(&cluster[1], "PUT", "/shelf", &[], "").await;
+        back_up(&cluster[1]).await;
         cluster[1].stop();
         directory::copy(&cluster[1].data_dir(), &cluster[2].data_dir());
         cluster[1].start_ready();
         write(&cluster[1], "PUT", "later", &[], "in the backup").await;
+        back_up(&cluster[1]).await;
         cluster[1].stop();
 
         let rejected = cluster[2].start_and_exit();
@@ -59,6 +61,10 @@ fn an_older_copy_of_a_single_node_replaces_its_original_only_with_consent() {
         cluster[2].stop();
         assert_ne!(cluster[1].start_and_exit().code, Some(0));
     });
+}
+
+async fn back_up(node: &Node) {
+    write(node, "POST", "/cluster/backup", &[], "").await;
 }
 
 /// Copies the data directory of a running node, as a snapshot of its volume does.
