@@ -336,9 +336,10 @@ def test_handle_appends_with_the_content_type_that_it_has_created(client, name):
 def test_position_in_a_source_continues_in_its_fork(client, stream, name):
     stream.append(1)
     stream.close()
-    [update] = client.history(stream.name, live=False)
+    history = client.history(stream.name, live=False)
+    assert [update.closed for update in history] == [True]
     client.fork(stream.name, f"{name}-forks/a")
     client.stream(f"{name}-forks/a").append(2)
-    with client.follow(prefix=f"{name}-forks/", positions={f"{name}-forks/a": update.position}) as follow:
+    with client.follow(prefix=f"{name}-forks/", positions={f"{name}-forks/a": history.position}) as follow:
         update = next(follow)
     assert (update.type, update.values) == ("messages", [2])
