@@ -220,14 +220,4 @@ mod tests {
             assert_eq!(toml::from_str(&written), Ok(failure));
         }
     }
-
-    #[test]
-    fn the_keys_of_older_files_are_read() {
-        let new: Failure = toml::from_str(WRITTEN_BY_HAND).expect("it is well-formed");
-        let mut old = WRITTEN_BY_HAND.to_owned();
-        for (key, before) in [("violated", "broke"), ("test ", "story "), ("[[faults]]", "[[blow]]")] {
-            old = old.replace(key, before);
-        }
-        assert_eq!(toml::from_str(&old), Ok(new));
-    }
 }

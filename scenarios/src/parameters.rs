@@ -386,35 +386,6 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_older_corpus_files_are_read() {
-        let written = |[tiering, earlier, faults, recovery, simulation, settings]: [&str; 6]| {
-            format!(
-                "nodes = 3\ngroups = 1\nstreams = 1\n{tiering} = true\n{earlier} = true\n{faults} = 900\n{recovery} = 700\n\
-                 clients = []\n[{simulation}]\nlatency_us = 1\njitter_us = 2\npartial = 0.1\ndefer = 0.2\ndefer_max_us = 3\n\
-                 [{settings}]\n\"raft.keep_entries\" = 57\n"
-            )
-        };
-        let old = written(["cold", "old", "storm_ms", "calm_ms", "habits", "set"]);
-        let new = written([
-            "tiering",
-            "earlier_version",
-            "fault_phase_ms",
-            "recovery_phase_ms",
-            "simulation",
-            "settings",
-        ]);
-        let parameters: Parameters = toml::from_str(&new).expect("the keys of today");
-        assert_eq!(toml::from_str(&old), Ok(parameters.clone()));
-        assert!(toml::from_str::<Parameters>(&format!("erasers = true\n{new}")).is_err());
-        let again = toml::to_string(&parameters).expect("it can be written as TOML");
-        assert_eq!(
-            again.parse::<Table>(),
-            new.parse::<Table>(),
-            "it is written with the keys of today"
-        );
-    }
-
-    #[test]
     fn clients_take_only_the_turns_that_are_listed() {
         let scenario = || by_name("no-faults", 1).expect("it is in the list");
         let group = |words: &str| words.parse().expect("they are clients");

@@ -52,13 +52,8 @@ impl Round {
             let claim = [("stream-claim", "true"), ("stream-seq", client.one_of(&["0", "9"]))];
             response = client.send(&format!("POST {url}"), &claim, "").await;
         }
-        let tail = response
-            .headers()
-            .get("stream-next-offset")?
-            .to_str()
-            .ok()?
-            .parse()
-            .ok();
+        let offset = response.headers().get("stream-next-offset")?.to_str().ok()?;
+        let tail = offset.split('~').next()?.parse().ok();
         tail.filter(|_| response.status().is_success())
     }
 }

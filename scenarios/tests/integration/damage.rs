@@ -34,7 +34,7 @@ fn a_disk_that_lies_about_syncs_is_detected() {
     }
     // In most seeds the index was flushed after the first lie: a node then finds that its journal lacks what the index has, and refuses
     // to start, so that no client gets a wrong answer.
-    let seen_by_clients = (0..40).any(|seed| run_with_lies(8900, seed).violates("linearizable"));
+    let seen_by_clients = (0..40).any(|seed| run_with_lies(8900, seed).violates("linearizability"));
     assert!(seen_by_clients, "in none of the seeds");
 }
 
