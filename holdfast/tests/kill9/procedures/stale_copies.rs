@@ -54,7 +54,7 @@ fn an_older_copy_of_a_single_node_replaces_its_original_only_with_consent() {
             rejected.code != Some(0) && rejected.stderr.contains("older copy"),
             "{rejected:?}"
         );
-        cluster[2].offline("recover").await.assert(1, &["older copy", "--yes"]);
+        cluster[2].offline("recover").await.assert(2, &["older copy", "--yes"]);
         cluster[2].offline("recover --yes").await.assert(0, &[]);
         cluster[2].start_ready();
         cluster[2].responds("/shelf/later", 200, "in the backup").await;

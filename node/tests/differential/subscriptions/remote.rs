@@ -122,7 +122,8 @@ impl<'a> Remote<'a> {
         pending.sort_by_key(|stream| stream["path"].as_str());
         let ack = |stream: &Value, offset: &Value| json!({ "stream": stream["path"], "offset": offset });
         let of_first = |offset: Value| pending.iter().take(1).map(|stream| ack(stream, &offset)).collect();
-        let first_record = json!(self.offsets.get(&1).map_or("0", String::as_str));
+        // The position is the same in every stream, but the token is not.
+        let first_record = json!(positions(self.offsets.get(&1).map_or("0", String::as_str)));
         let acks: Vec<Value> = match acks {
             Acks::Nothing => Vec::new(),
             Acks::Tails => pending

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use net::rng::RngStream;
 use net::rt;
-use node_dataplane::service::{Service, store_check::StoreState};
+use node_dataplane::service::Service;
 use node_model::ids::GroupId;
 use node_raftstore::objects::StoreError;
 
@@ -21,12 +21,8 @@ use crate::backup::format::FileBuilder;
 use crate::backup::listing::ChainSummary;
 use crate::backup::watermark::Watermark;
 
-/// How long the check may delay a stop, once all entries are uploaded.
+/// How long a check may delay a stop: that of the store, and that of the chains once all entries are uploaded.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long a stop waits for the verification of the object store, and how often it looks.
-const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
-const VERIFICATION_POLL: Duration = Duration::from_millis(20);
 
 /// Backs up what this node has applied. Call it after the node has stopped acknowledging writes.
 pub(crate) async fn back_up_before_stop(service: Arc<Service>, rng: RngStream, timeout: Duration) {
@@ -34,16 +30,11 @@ pub(crate) async fn back_up_before_stop(service: Arc<Service>, rng: RngStream, t
     let Some(store) = service.cold.clone().filter(|_| is_wanted) else {
         return;
     };
-    let Some(cluster) = store.cluster() else { return };
     let began = rt::Instant::now();
-    // A node that has just started acknowledges writes already. A member would need its peers, which it has left.
-    while service.membership.is_alone()
-        && matches!(service.store_check.state(), StoreState::Pending(_))
-        && began.elapsed() < VERIFICATION_TIMEOUT.min(timeout / 2)
-    {
-        rt::sleep(VERIFICATION_POLL).await;
-    }
+    // A node that has just started acknowledges writes already.
+    let _verified = rt::timeout(CHECK_TIMEOUT.min(timeout / 2), service.store_check.conclude()).await;
     let timeout = timeout.saturating_sub(began.elapsed());
+    let Some(cluster) = store.cluster() else { return };
     let mut worker = BackupWorker::new(service, store, rng);
     let result = rt::timeout(timeout, worker.last_round(cluster, CHECK_TIMEOUT.min(timeout / 2))).await;
     if let Err(error) = result.unwrap_or_else(|_| Err(StoreError::TimedOut.into())) {

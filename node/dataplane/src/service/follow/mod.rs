@@ -337,7 +337,7 @@ impl Follower {
         let snapshot = row.snapshot.as_ref().map(|snapshot| snapshot.offset);
         let start = snapshot.filter(|_| self.from_snapshot);
         if from < row.earliest || position.is_at_beginning && start.is_some() {
-            let (token, to) = (token, start.unwrap_or(row.earliest));
+            let to = start.unwrap_or(row.earliest);
             position.report(to, Progress::Behind);
             self.ready.push(key);
             let gap = Gap {

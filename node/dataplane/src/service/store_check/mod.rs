@@ -204,6 +204,16 @@ impl StoreCheck {
         }
     }
 
+    /// Verifies the store at once, if that is pending on a single node. A member would need its peers.
+    pub async fn conclude(&self) {
+        if let (Some(store), StoreState::Pending(_)) = (&self.store, self.state())
+            && self.membership.is_alone()
+            && let Ok(state) = self.round(store, &mut Progress::default()).await
+        {
+            self.set_state(store, state);
+        }
+    }
+
     /// Ends the use of the store by a node that stops. Its copies from before then are rejected if the store responds in time.
     pub async fn release(&self, timeout: Duration) {
         let Some(store) = self.store.as_ref().filter(|_| self.known().claimed_at.is_some()) else {
