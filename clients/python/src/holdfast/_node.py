@@ -20,23 +20,9 @@ from ._request import Request, Response
 from ._runtime import Coro, T, spawn
 
 if sys.version_info >= (3, 11):
-    from asyncio import Timeout, timeout
-
-    def _reschedule(limit: Timeout, when: float | None) -> None:
-        if not limit.expired():
-            limit.reschedule(when)
-
+    from asyncio import Timeout
 else:
-    from async_timeout import Timeout, timeout
-
-    def _reschedule(limit: Timeout, when: float | None) -> None:
-        if limit.expired:
-            return
-        if when is None:
-            limit.reject()
-        else:
-            limit.update(when)
-
+    from ._timeout import Timeout
 
 # The timeout applies to each piece of an upload.
 PIECE_BYTES = 32 << 10
@@ -117,13 +103,13 @@ class Node:
     async def send(self, request: Request, handle: Callable[[Response], Coro[T]], is_interruptible: bool) -> T:
         """Passes the response to `handle`. An interruptible request fails as soon as `interrupt` is called."""
         pool = self._open()
-        limit = timeout(None)
+        limit = Timeout(None)
         is_waiting = True
         is_interrupted = False
 
         def allow(seconds: float | None) -> None:
-            if is_waiting and not is_interrupted:
-                _reschedule(limit, None if seconds is None else asyncio.get_running_loop().time() + seconds)
+            if is_waiting and not is_interrupted and not limit.expired():
+                limit.reschedule(None if seconds is None else asyncio.get_running_loop().time() + seconds)
 
         def interrupt() -> None:
             nonlocal is_interrupted
