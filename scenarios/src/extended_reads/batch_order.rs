@@ -11,7 +11,7 @@ use super::violation::{BATCH_ORDER, CheckResult};
 impl Client {
     /// `may_cut_short`: whether `wait_ms` may end the request before its items.
     pub(super) async fn check_batch_order(&mut self, may_cut_short: bool) -> CheckResult {
-        let stream = format!("batches/{}", self.observations().next_number());
+        let stream = format!("batch-order/{}", self.observations().next_number());
         let (mut items, mut expected, mut exists) = (Vec::<Value>::new(), Vec::new(), false);
         for _ in 0..self.rng.random_range(3..7) {
             let method = self.one_of(&["PUT", "PUT", "POST", "POST", "DELETE"]);
