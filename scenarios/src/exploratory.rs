@@ -5,7 +5,8 @@ use net::rng::RngSource;
 use crate::scenario::Scenario;
 use crate::table;
 
-/// The end of the name of any scenario in which RocksDB runs beside the index of each node. It needs the feature `rocks`.
+/// The end of the name of any scenario in which RocksDB runs beside the index of each node. It needs the feature
+/// `rocks`.
 pub const BESIDE_ROCKS: &str = "-rocks";
 
 /// The end of the names of scenarios in which nodes use the AWS SDK. They need the feature `sdk`.

@@ -3,8 +3,8 @@
 //! Load and servers share the machine, so absolute figures mean little: compare ratios within one run.
 //!
 //! - `cargo bench -p holdfast -- idle copy` runs only these.
-//! - `PEER=durable-streams-server`, `REDIS_SERVER=redis-server` and `NATS_SERVER=nats-server` in the environment add these
-//!   servers to `compare`.
+//! - `PEER=durable-streams-server`, `REDIS_SERVER=redis-server` and `NATS_SERVER=nats-server` in the environment add
+//!   these servers to `compare`.
 //! - `SERVER=PATH` measures another build of `holdfast`.
 //! - `BASELINE=PATH` names a build of `holdfast` that `compare` and `placement-cpu` also measure.
 

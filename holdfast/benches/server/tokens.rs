@@ -1,7 +1,8 @@
 //! Token streaming: many JSON streams, each with one idempotent producer of short messages and one SSE reader, which is
 //! on another node of a cluster.
 //!
-//! A message's latency counts from the time at which it was due, so a writer that falls behind cannot hide a slow server.
+//! A message's latency counts from the time at which it was due, so a writer that falls behind cannot hide a slow
+//! server.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -41,7 +41,7 @@ pub struct Dependencies {
     pub disk: Arc<dyn Disk>,
     /// The index.
     pub index: Arc<dyn Index>,
-    /// The cold store, if old bytes move there.
+    /// The object store, if cold data is tiered.
     pub cold: Option<Arc<Store>>,
     /// A cold store that is no longer configured: bytes that are still there are taken back.
     pub former_cold: Option<Arc<Store>>,
@@ -194,7 +194,8 @@ pub(super) async fn despite_full_disk<T>(journal: &Journal, step: impl Future<Ou
     }
 }
 
-/// Retries the journal's writes while the disk is full. Nothing else measures the free space until the node has started.
+/// Retries the journal's writes while the disk is full. Nothing else measures the free space until the node has
+/// started.
 pub(super) async fn retry_full_disk(journal: &Journal) -> Infallible {
     loop {
         journal.wait_until_full().await;
@@ -231,8 +232,8 @@ fn report_corruptions(recovery: &Recovery, suspects: &Suspects) -> Result<(), Jo
     Ok(())
 }
 
-/// Opens the journal, and reads the logs of all groups from it. Finding their references to objects decodes every command. Also returns
-/// the skipped segments.
+/// Opens the journal, and reads the logs of all groups from it. Finding their references to objects decodes every
+/// command. Also returns the skipped segments.
 pub(super) async fn open_journal(
     disk: Arc<dyn Disk>,
     settings: &Settings,

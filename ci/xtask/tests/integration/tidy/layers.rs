@@ -1,5 +1,6 @@
 //! Modules form layers: siblings, and the code of their parent, import each other without cycles. That is checked
-//! in every directory of the product and of `jepsen/src/subscriptions`, and for the top-level modules of all other crates.
+//! in every directory of the product and of `jepsen/src/subscriptions`, and for the top-level modules of all other
+//! crates.
 //!
 //! A re-export is not an import. A path that goes through one counts as an import of the module that defines the item.
 
