@@ -1,73 +1,48 @@
-//! Measures which functions, error branches and lines of `node` the simulator executes, and keeps the list of the
-//! functions that it does not reach.
+//! Measures with `cargo-llvm-cov` which functions of `node` the simulator executes, and keeps the list of those that it
+//! does not reach.
 
 mod list;
-mod profile;
-mod report;
-mod runs;
 mod source;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::budget::{Budget, SWARM, in_parallel};
-use crate::layers::LAYERS;
 use crate::scratch::reuse_dependencies;
-use crate::shell::{Shell, UsageError, root, word};
-use list::{List, SEEDS};
-use profile::{Executed, Llvm};
-use report::{Reach, Report};
-use runs::{Outcome, Runs};
+use crate::shell::{Shell, root};
+use list::{BATCHES, List};
 use source::Source;
 
-/// The file of the [`Report`].
-const REPORT: &str = "target/coverage/REPORT.md";
+const SEEDS_PER_BATCH: u64 = 10;
 
 /// The long help of the command.
 pub const HELP: &str = "\
-Measure which functions, error branches and lines of `node` the seeds of `swarm` execute.
+Measure which functions and lines of `node` 300 seeds of `swarm` execute.
 
-It builds an instrumented simulator, runs each seed in a process of its own, and writes target/coverage/REPORT.md. A
-seed that fails is reported and fails the command, but its coverage counts, unless its process crashed. Runs are
-kept until the simulator changes, so a repeated command resumes. Their results are in target/coverage/results.jsonl,
-one line per run, in the format of `cargo sim sweep --json`.
+It builds an instrumented simulator, runs the seeds in batches of ten, and writes target/coverage/html/. A function is
+a `fn` with a body outside of tests and macros; its closures belong to it.
 
-A function is a `fn` with a body outside of tests and macros; its closures belong to it. An error branch is a line
-that constructs an `Err`; errors that `?` only passes on do not count.
+With the default number of batches, the result is compared with ci/xtask/src/coverage/unreached.toml. The command
+fails if no batch reaches a function that is not listed, or most batches reach one that is. Every change shifts the
+seeds, so the list also has the functions that only a few batches reach.
 
-With the default number of seeds, the result is compared with ci/xtask/src/coverage/unreached.toml. The command
-fails if no seed reaches a function that is not listed, or many seeds reach one that is. Every change shifts the
-seeds, so the list also has the functions that only a few seeds reach.
-
-It needs the llvm-cov of the compiler's version of LLVM, and installs it with rustup if it is missing.";
+It installs cargo-llvm-cov and rustup's llvm-tools if they are missing.";
 
 /// The command line.
 #[derive(clap::Args)]
 pub struct Arguments {
     /// Rewrite the list of unreached functions. New ones are added to its group `not-yet`.
-    #[arg(long, conflicts_with = "swarm_seeds")]
+    #[arg(long, conflicts_with = "batches")]
     update: bool,
-    /// The number of swarm seeds.
-    #[arg(long, default_value_t = SEEDS)]
-    swarm_seeds: u64,
-    /// Also run this many seeds of every other scenario, and report which reach what `swarm` does not.
-    #[arg(long, default_value_t = 0)]
-    scenario_seeds: u64,
-    /// Also run the unit and HTTP tests of `node`, and report which modules reach what `swarm` does not.
-    #[arg(long)]
-    tests: bool,
+    /// The number of batches.
+    #[arg(long, default_value_t = BATCHES, value_parser = clap::value_parser!(u64).range(1..))]
+    batches: u64,
     /// The number of parallel runs.
     #[arg(long, env = "JOBS", default_value_t = 2)]
     jobs: usize,
-}
-
-/// The directories of the crates that are measured.
-fn crates() -> impl Iterator<Item = &'static str> {
-    LAYERS.iter().copied().chain(["node/transfer", "node"])
 }
 
 /// The step of the gate.
@@ -77,9 +52,7 @@ fn crates() -> impl Iterator<Item = &'static str> {
 pub fn check(shell: &Shell) -> Result<()> {
     let arguments = Arguments {
         update: false,
-        swarm_seeds: SEEDS,
-        scenario_seeds: 0,
-        tests: false,
+        batches: BATCHES,
         jobs: 2,
     };
     run(shell, &arguments)
@@ -90,7 +63,7 @@ pub fn check(shell: &Shell) -> Result<()> {
 /// # Errors
 /// If the list or the sources cannot be read.
 pub fn invalid_entries() -> Result<Vec<String>> {
-    let source = Source::of_crates(list::CRATES.into_iter())?;
+    let source = Source::of_crates(&list::CRATES)?;
     let names = source.functions.iter().map(ToString::to_string).collect();
     Ok(List::load()?.invalid_entries(&names))
 }
@@ -98,160 +71,142 @@ pub fn invalid_entries() -> Result<Vec<String>> {
 /// Measures the coverage, writes the report, and checks or updates the list.
 ///
 /// # Errors
-/// If a build, a seed or a test fails, or the list is out of date.
+/// If the build or a seed fails, or the list is out of date.
 pub fn run(shell: &Shell, arguments: &Arguments) -> Result<()> {
-    ensure!(
-        arguments.swarm_seeds > 0,
-        UsageError("--swarm-seeds must be at least 1".into())
-    );
     // Read first, so that edits during the measurement do not shift the lines.
-    let source = Source::of_crates(crates())?;
-    let target = root().join("target/coverage");
-    let llvm = Llvm::find(shell)?;
-    reuse_dependencies(shell, &target)?;
-    let shell = shell
-        .with("CARGO_TARGET_DIR", &target)
-        .with("RUSTC_WORKSPACE_WRAPPER", root().join("ci/build/coverage/rustc"));
+    let source = Source::of_crates(&list::CRATES)?;
+    let tool = Tool::install(shell)?;
+    tool.build()?;
+    let failures = tool.simulate(arguments)?;
 
-    let simulator = executable(&shell, "sim", &["build", "--bin=sim"])?;
-    let outcomes = simulate(&shell, &llvm, &simulator, &target, arguments)?;
-    let failures: Vec<&String> = outcomes.iter().filter_map(|outcome| outcome.failure.as_ref()).collect();
-    for failure in &failures {
-        shell.print(failure);
+    let mut counts = vec![0; source.functions.len()];
+    for batch in 0..arguments.batches {
+        for function in executed_functions(&tool.report(batch..batch + 1, &["--lcov"])?, &source)? {
+            counts[function] += 1;
+        }
     }
+    let unreached = counts.iter().filter(|count| **count == 0).count();
+    ensure!(unreached < counts.len(), "the simulator is not instrumented");
+    tool.report(0..arguments.batches, &["--html", "--output-dir=target/coverage"])?;
+    shell.print(format_args!(
+        "{unreached} of {} functions are not reached.",
+        counts.len()
+    ));
 
-    let mut report = evaluate(&llvm, &source, &simulator, &outcomes)?;
-    if arguments.tests {
-        report.others.extend(test(&shell, &llvm, &source, arguments.jobs)?);
+    let mut by_name = BTreeMap::new();
+    for (function, count) in source.functions.iter().zip(counts) {
+        // Functions in different blocks of one function can share a name. Neither may hide the other.
+        let least = by_name.entry(function.to_string()).or_insert(count);
+        *least = count.min(*least);
     }
-    fs::write(root().join(REPORT), report.text()?)?;
-    shell.print(format_args!("{}\nSee {REPORT}.", report.totals()?));
-
-    if arguments.swarm_seeds == SEEDS {
-        list::apply(&shell, &report.seeds_by_name(&list::CRATES), arguments.update)?;
-    } else {
-        shell.print(format_args!("The list is not checked: it describes {SEEDS} seeds."));
+    if arguments.batches == BATCHES {
+        list::apply(shell, &by_name, arguments.update)?;
     }
-    ensure!(failures.is_empty(), "{} runs failed; see above", failures.len());
+    ensure!(failures.is_empty(), "seeds have failed:\n{}", failures.join("\n"));
     Ok(())
 }
 
-/// Builds one target, and returns its executable.
-fn executable(shell: &Shell, name: &str, arguments: &[&str]) -> Result<PathBuf> {
-    // The same packages for each target, so that they share one build of `node`.
-    let packages = ["--package=node*", "--package=scenarios", "--package=features"];
-    let options = [
-        "--quiet",
-        "--features=sim",
-        "--profile=test",
-        "--message-format=json-render-diagnostics",
-    ];
-    let output = shell.read(&[&["cargo"], arguments, &packages, &options].concat())?;
-    let messages: Vec<Value> = output.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-    let mut wanted = messages.iter().filter(|message| message["target"]["name"] == name);
-    let path = wanted.find_map(|message| message["executable"].as_str());
-    Ok(path.context("cargo built no executable")?.into())
+/// `cargo-llvm-cov`, with a target directory of its own.
+struct Tool {
+    shell: Shell,
+    target: PathBuf,
 }
 
-/// Executes the runs, and writes their results.
-fn simulate(
-    shell: &Shell,
-    llvm: &Llvm,
-    simulator: &Path,
-    target: &Path,
-    arguments: &Arguments,
-) -> Result<Vec<Outcome>> {
-    let budget = Budget {
-        swarm_seeds: arguments.swarm_seeds,
-        scenario_seeds: arguments.scenario_seeds,
-    };
-    // Listing the scenarios would leave a profile in the working directory.
-    let planned = budget.runs(&shell.with("LLVM_PROFILE_FILE", "/dev/null"), simulator)?;
-    let runs = Runs::open(shell, llvm, simulator, &target.join("runs"))?;
-    let outcomes = in_parallel(planned.len(), arguments.jobs, |number| runs.outcome(&planned[number]))?;
-    let results: String = outcomes.iter().map(|outcome| outcome.result.as_str()).collect();
-    fs::write(target.join("results.jsonl"), results)?;
-    Ok(outcomes)
+impl Tool {
+    fn install(shell: &Shell) -> Result<Self> {
+        if !shell.capture(&["cargo", "llvm-cov", "--version"])?.0.success() {
+            shell.run(&["cargo", "install", "--quiet", "--locked", "cargo-llvm-cov"])?;
+        }
+        let target = root().join("target/coverage");
+        reuse_dependencies(shell, &target)?;
+        let shell = shell
+            .with("CARGO_TARGET_DIR", &target)
+            .with("CARGO_LLVM_COV_SETUP", "yes");
+        Ok(Self { shell, target })
+    }
+
+    /// Runs a command in the environment that makes Cargo instrument the workspace.
+    fn read(&self, words: &[&str]) -> Result<String> {
+        let script = r#"eval "$(cargo llvm-cov show-env --sh --no-cfg-coverage)" && exec "$@""#;
+        self.shell.read(&[&["sh", "-c", script, "sh"], words].concat())
+    }
+
+    fn build(&self) -> Result<()> {
+        self.read(&["cargo", "llvm-cov", "clean", "--workspace"])?;
+        let packages = ["--package=node*", "--package=scenarios", "--package=features"];
+        let options = ["--quiet", "--bin=sim", "--features=sim", "--profile=test"];
+        self.read(&[&["cargo", "build"], &packages[..], &options].concat())?;
+        Ok(())
+    }
+
+    /// Runs each batch in a worker of the simulator, and returns the failed seeds. A sweep would kill its workers,
+    /// which then write no profile.
+    fn simulate(&self, arguments: &Arguments) -> Result<Vec<String>> {
+        let (last_batch, last_seed, jobs) = (arguments.batches - 1, SEEDS_PER_BATCH - 1, arguments.jobs);
+        let seeds = format!("seq -f 'swarm %g' $(($0 * {SEEDS_PER_BATCH})) $(($0 * {SEEDS_PER_BATCH} + {last_seed}))");
+        let batch = format!("{seeds} | LLVM_PROFILE_FILE=$0.batch debug/sim work >$0.jsonl");
+        let all = format!(r#"seq 0 {last_batch} | xargs -n 1 -P {jobs} sh -c "$0""#);
+        self.shell.within(&self.target).run(&["sh", "-c", &all, &batch])?;
+        let mut failures = Vec::new();
+        for batch in 0..arguments.batches {
+            for line in fs::read_to_string(self.target.join(format!("{batch}.jsonl")))?.lines() {
+                let result: Value = serde_json::from_str(line)?;
+                let failed = result
+                    .get("failed")
+                    .context("a result does not say whether it failed")?;
+                if !failed.is_null() {
+                    failures.push(format!("cargo sim run swarm --seed {}: {failed}", result["seed"]));
+                }
+            }
+        }
+        Ok(failures)
+    }
+
+    /// Reports on some batches. The tool reads every `.profraw` file, so only theirs get such a name.
+    fn report(&self, batches: std::ops::Range<u64>, options: &[&str]) -> Result<String> {
+        self.read(&["cargo", "llvm-cov", "clean", "--profraw-only"])?;
+        for batch in batches {
+            let profile = self.target.join(format!("{batch}.batch"));
+            fs::hard_link(&profile, profile.with_extension("profraw"))?;
+        }
+        self.read(&[&["cargo", "llvm-cov", "report", "--package=node*"], options].concat())
+    }
 }
 
-/// Attributes the profiles of the runs to the source.
-fn evaluate<'a>(llvm: &Llvm, source: &'a Source, simulator: &Path, outcomes: &[Outcome]) -> Result<Report<'a>> {
-    let profiles = || {
-        let outcomes = outcomes.iter();
-        outcomes.filter_map(|outcome| Some((outcome.run.scenario.as_str(), outcome.profile.as_ref()?)))
-    };
-    let (swarm, others): (Vec<_>, Vec<_>) = profiles().partition(|(scenario, _)| *scenario == SWARM);
-    ensure!(!swarm.is_empty(), "no run has written a profile");
-    let executed = llvm.executed(simulator, swarm.iter().map(|(_, profile)| profile.path.as_path()))?;
-    for directory in crates() {
-        ensure!(
-            executed.totals(directory).1 > 0,
-            "{directory} is not instrumented; see ci/build/coverage/rustc"
+/// The positions in `source` of the functions of which a report in the format of lcov shows a symbol as executed. A
+/// symbol is a closure, the body of an `async fn`, or one instance of a function.
+fn executed_functions(report: &str, source: &Source) -> Result<BTreeSet<usize>> {
+    let prefix = format!("{}/", root().display());
+    let (mut file, mut first_lines, mut executed) = ("", BTreeMap::new(), BTreeSet::new());
+    for line in report.lines() {
+        let (key, value) = line.split_once(':').unwrap_or_default();
+        match (key, value.split_once(',')) {
+            ("SF", _) => file = value.trim_start_matches(&prefix),
+            ("FN", Some((number, symbol))) => drop(first_lines.insert(symbol, number.parse()?)),
+            ("FNDA", Some((count, symbol))) if count != "0" => {
+                executed.extend(source.function_at(file, first_lines[symbol]));
+            }
+            _ => {}
+        }
+    }
+    Ok(executed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_function_is_executed_if_one_of_its_instances_is() {
+        let mut source = Source::default();
+        let text = "derive!();\nfn generic<T>() {}\nfn unused() {}";
+        source.add_file("node/src/a.rs", text).unwrap();
+        let report = format!(
+            "SF:{0}/node/src/a.rs\nFN:1,derived\nFN:2,for_u8\nFN:2,for_u16\nFN:3,unused\n\
+             FNDA:1,derived\nFNDA:0,for_u8\nFNDA:7,for_u16\nFNDA:0,unused\nend_of_record\n\
+             SF:{0}/sim/src/a.rs\nFN:3,other\nFNDA:1,other\nend_of_record\n",
+            root().display()
         );
+        assert_eq!(executed_functions(&report, &source).unwrap(), [0].into());
     }
-
-    let functions = executed.functions(source);
-    let mut seeds = vec![0; source.functions.len()];
-    for (_, profile) in &swarm {
-        for function in functions.of(&profile.symbols) {
-            seeds[function] += 1;
-        }
-    }
-
-    let mut scenarios: BTreeMap<&str, Reach> = BTreeMap::new();
-    for (scenario, profile) in &others {
-        let reach = scenarios.entry(scenario).or_insert_with(|| Reach::named(scenario));
-        reach.functions.extend(functions.of(&profile.symbols));
-    }
-    let mut reaches: Vec<Reach> = scenarios.into_values().collect();
-    if !others.is_empty() {
-        // Exporting lines takes seconds, so branches are not attributed to single scenarios.
-        let executed = llvm.executed(simulator, others.iter().map(|(_, profile)| profile.path.as_path()))?;
-        let mut reach = Reach::named("another scenario");
-        reach.branches = executed.branches(source);
-        reaches.push(reach);
-    }
-    Ok(Report {
-        source,
-        swarm_seeds: swarm.len(),
-        executed,
-        seeds,
-        others: reaches,
-    })
-}
-
-/// Runs the unit and HTTP tests, and returns what each of their modules reaches.
-fn test(shell: &Shell, llvm: &Llvm, source: &Source, jobs: usize) -> Result<Vec<Reach>> {
-    let mut reaches = Vec::new();
-    let libraries = crates().map(|directory| (directory.replace('/', "_"), "--lib"));
-    for (name, option) in libraries.chain([("http".into(), "--test=http")]) {
-        let program = executable(shell, &name, &["test", "--no-run", option])?;
-        for (module, executed) in test_modules(shell, llvm, &program, jobs)? {
-            let mut reach = Reach::named(&format!("`cargo test {option} {module}`"));
-            reach.functions = executed.functions(source).of(&executed.symbols());
-            reach.branches = executed.branches(source);
-            reaches.push(reach);
-        }
-    }
-    Ok(reaches)
-}
-
-/// What each module of a test target executes.
-fn test_modules(shell: &Shell, llvm: &Llvm, program: &Path, jobs: usize) -> Result<Vec<(String, Executed)>> {
-    let unprofiled = shell.with("LLVM_PROFILE_FILE", "/dev/null");
-    let listed = unprofiled.read(&[word(program)?, "--list"])?;
-    let mut modules: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for test in listed.lines().filter_map(|line| line.strip_suffix(": test")) {
-        let module = test.rsplit_once("::").map_or(test, |(module, _)| module);
-        modules.entry(module).or_default().push(test);
-    }
-    let modules: Vec<_> = modules.into_iter().collect();
-    in_parallel(modules.len(), jobs, |number| {
-        let (module, tests) = &modules[number];
-        let directory = tempfile::tempdir()?;
-        let raw = directory.path().join("raw");
-        let shell = shell.with("LLVM_PROFILE_FILE", &raw).within(&root().join("node"));
-        shell.read(&[&[word(program)?, "--exact"], &tests[..]].concat())?;
-        Ok(((*module).to_owned(), llvm.executed(program, [raw.as_path()])?))
-    })
 }

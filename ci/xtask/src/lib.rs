@@ -10,14 +10,13 @@
 //! | [`scratch`], [`switches`] | a copy of the sources that may be changed; all seeded bugs in one build |
 //! | [`planted`], [`bugs`] | the search for seeded bugs; their patches and their table |
 //! | `reverts`, `test_programs` | seeded bugs that revert a fix; the executables with tests |
-//! | [`coverage`], [`budget`] | the code that the simulator reaches; the runs by which that is measured |
+//! | [`coverage`] | the code that the simulator reaches |
 //! | [`engines`] | the simulator's other engines |
 //!
 //! The tests of this crate also check the rules of the architecture and the documents.
 
 #![expect(clippy::disallowed_methods, reason = "the task runner is not part of a node")]
 
-pub mod budget;
 pub mod bugs;
 pub mod coverage;
 pub mod engines;

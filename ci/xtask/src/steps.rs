@@ -121,7 +121,7 @@ pub const STEPS: &[Step] = &[
     Step::new("planted", "the simulator finds two seeded bugs, different for each commit", |shell| planted::run_with(&shell.nice(19), "--few")).after(&["build-engines"])
         .only_in_full(&["ci/xtask/src/planted.rs", "ci/xtask/src/bugs.rs", "ci/xtask/src/scratch.rs"]),
     Step::new("coverage", "the seeds of `swarm` reach every function that is not listed as unreached", |shell| coverage::check(&shell.nice(19))).after(&["build"])
-        .only_in_full(&["ci/build/coverage/", "ci/build/llvm", "ci/xtask/src/coverage"]),
+        .only_in_full(&["ci/xtask/src/coverage"]),
     Step::new("reverts", "regression tests and corpus entries fail without their fixes", |shell| planted::run_with(&shell.nice(19), "--reverts")).after(&["planted"])
         .only_in_full(&["ci/xtask/src/reverts.rs", "scenarios/corpus/", "scenarios/planted/reverts/"]),
 ];

@@ -1,8 +1,8 @@
 //! The committed list of the functions that `swarm` does not reach, and its comparison with a measurement.
 //!
-//! Every change shifts the seeds, so the number of seeds that reach a function is random, with about a Poisson
-//! distribution. An update therefore lists every function below [`RARE`] seeds, but the check objects only to an
-//! unlisted function without any seed, and to a listed one with [`COMMON`] seeds. Whatever its true rate, a function
+//! Every change shifts the seeds, so the number of batches that reach a function is random, with a binomial
+//! distribution. An update therefore lists every function below [`RARE`] batches, but the check objects only to an
+//! unlisted function without any batch, and to a listed one with [`COMMON`] batches. Whatever its true rate, a function
 //! crosses either gap by chance in fewer than one of 10,000 measurements.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,23 +32,23 @@ pub(super) const CRATES: [&str; 7] = [
     "node/transfer",
 ];
 
-/// The number of seeds that the list describes.
-pub(super) const SEEDS: u64 = 300;
+/// The number of batches of seeds that the list describes.
+pub(super) const BATCHES: u64 = 30;
 
-/// A function that fewer seeds reach may be missed by the next measurement.
-pub(super) const RARE: u64 = 12;
+/// A function that fewer batches reach may be missed by the next measurement.
+const RARE: u64 = 11;
 
-/// A function that so many seeds reach was not listed by chance.
-const COMMON: u64 = 3 * RARE;
+/// A function that so many batches reach was not listed by chance.
+const COMMON: u64 = 25;
 
-/// The group of the functions that some seeds reach, but fewer than [`RARE`].
+/// The group of the functions that some batches reach, but fewer than [`RARE`].
 const RARE_GROUP: &str = "rare";
 
 /// The group of the unreached functions that have no other reason.
 const NOT_YET_GROUP: &str = "not-yet";
 
-/// The number of seeds that reach each function.
-type Seeds = BTreeMap<String, u64>;
+/// The number of batches that reach each function.
+type Counts = BTreeMap<String, u64>;
 
 /// Groups by their names.
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,15 +62,15 @@ struct Group {
 }
 
 /// Compares the list with a measurement, after rewriting it if `update` is set.
-pub(super) fn apply(shell: &Shell, seeds: &Seeds, update: bool) -> Result<()> {
+pub(super) fn apply(shell: &Shell, counts: &Counts, update: bool) -> Result<()> {
     let mut list = List::load()?;
     if update {
-        for change in list.update(seeds) {
+        for change in list.update(counts) {
             shell.print(change);
         }
         fs::write(root().join(FILE), list.text()?)?;
     }
-    let objections = list.objections(seeds);
+    let objections = list.objections(counts);
     ensure!(
         objections.is_empty(),
         "{FILE} is out of date:\n  {}\nExtend the simulator to reach a new function, or delete it. Otherwise run \
@@ -126,13 +126,13 @@ impl List {
     }
 
     /// Describes the differences from a measurement that shifted seeds do not explain.
-    fn objections(&self, seeds: &Seeds) -> Vec<String> {
-        let mut objections = self.invalid_entries(&seeds.keys().cloned().collect());
-        for (function, count) in seeds {
+    fn objections(&self, counts: &Counts) -> Vec<String> {
+        let mut objections = self.invalid_entries(&counts.keys().cloned().collect());
+        for (function, count) in counts {
             match (self.group_of(function), count) {
                 (None, 0) => objections.push(format!("{function}: not listed, but no seed reaches it")),
                 // Its entry would hide that a later change no longer reaches it.
-                (Some(_), COMMON..) => objections.push(format!("{function}: listed, but {count} seeds reach it")),
+                (Some(_), COMMON..) => objections.push(format!("{function}: listed, but {count} batches reach it")),
                 _ => {}
             }
         }
@@ -140,12 +140,12 @@ impl List {
     }
 
     /// Makes the list describe a measurement, and returns the changes.
-    fn update(&mut self, seeds: &Seeds) -> Vec<String> {
-        let functions: BTreeSet<String> = self.entries().chain(seeds.keys()).cloned().collect();
+    fn update(&mut self, counts: &Counts) -> Vec<String> {
+        let functions: BTreeSet<String> = self.entries().chain(counts.keys()).cloned().collect();
         let mut changes = Vec::new();
         for function in functions {
             let old = self.group_of(&function).map(str::to_owned);
-            let new = match (seeds.get(&function), old.as_deref()) {
+            let new = match (counts.get(&function), old.as_deref()) {
                 (None | Some(RARE..), _) => None,
                 (Some(1..), _) => Some(RARE_GROUP),
                 (Some(0), None | Some(RARE_GROUP)) => Some(NOT_YET_GROUP),
@@ -182,8 +182,8 @@ mod tests {
     }
 
     /// `None` stands for a function that no longer exists.
-    fn measurement(seeds: Option<u64>) -> Seeds {
-        seeds.map(|seeds| ("f".to_owned(), seeds)).into_iter().collect()
+    fn measurement(counts: Option<u64>) -> Counts {
+        counts.map(|counts| ("f".to_owned(), counts)).into_iter().collect()
     }
 
     #[test]
@@ -195,13 +195,13 @@ mod tests {
             (&["rare"], Some(COMMON - 1), &[]),
             (&["limits"], Some(0), &[]),
             (&["limits"], Some(1), &[]),
-            (&["limits"], Some(COMMON), &["f: listed, but 36 seeds reach it"]),
+            (&["limits"], Some(COMMON), &["f: listed, but 25 batches reach it"]),
             (&["limits"], None, &["f: listed, but does not exist"]),
             (&["limits", "rare"], Some(0), &["f: listed twice"]),
         ];
-        for (groups, seeds, expected) in table {
-            let objections = list(groups).objections(&measurement(seeds));
-            assert_eq!(objections, expected, "{groups:?} {seeds:?}");
+        for (groups, counts, expected) in table {
+            let objections = list(groups).objections(&measurement(counts));
+            assert_eq!(objections, expected, "{groups:?} {counts:?}");
         }
     }
 
@@ -218,28 +218,28 @@ mod tests {
             (&["limits"], None, None),
             (&["limits", "rare"], Some(0), Some("limits")),
         ];
-        for (groups, seeds, expected) in table {
-            let (mut list, measured) = (list(groups), measurement(seeds));
+        for (groups, counts, expected) in table {
+            let (mut list, measured) = (list(groups), measurement(counts));
             let changes = list.update(&measured);
             assert_eq!(changes.is_empty(), groups.first().copied() == expected, "{changes:?}");
             let stored = List::parse(&list.text().unwrap()).unwrap();
-            assert_eq!(stored.group_of("f"), expected, "{groups:?} {seeds:?}");
+            assert_eq!(stored.group_of("f"), expected, "{groups:?} {counts:?}");
             assert_eq!(stored.objections(&measured), [""; 0]);
         }
     }
 
     #[test]
     fn no_rate_makes_the_check_flicker() {
-        for tenths in 1..1000 {
-            let mean = f64::from(tenths) / 10.0;
-            // The probability that fewer than `limit` seeds reach a function.
+        for rate in (1..1000).map(|permille| f64::from(permille) / 1000.0) {
+            // The probability that fewer than `limit` batches reach a function.
             let below = |limit: u64| -> f64 {
-                let exactly = |count| (1..=count).fold((-mean).exp(), |product, k| product * mean / k as f64);
+                let factor = |k: u64| (BATCHES + 1 - k) as f64 / k as f64 * rate / (1.0 - rate);
+                let exactly = |count| (1..=count).map(factor).product::<f64>() * (1.0 - rate).powi(BATCHES as i32);
                 (0..limit).map(exactly).sum()
             };
             let unlisted_then_missed = (1.0 - below(RARE)) * below(1);
             let listed_then_common = below(RARE) * (1.0 - below(COMMON));
-            assert!(unlisted_then_missed + listed_then_common < 1e-4, "{mean} seeds");
+            assert!(unlisted_then_missed + listed_then_common < 1e-4, "{rate}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Finds the functions of a crate, and its error branches: the expressions that construct an `Err`.
+//! Finds the functions of a crate.
 
 use std::fmt;
 use std::fs;
@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use anyhow::{Context, Result};
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
-use syn::{Attribute, Block, Expr, Signature};
+use syn::{Attribute, Block, Signature};
 
 use crate::shell::root;
 
@@ -27,27 +27,16 @@ impl fmt::Display for Function {
     }
 }
 
-/// One error branch.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Branch {
-    pub(super) file: String,
-    pub(super) line: usize,
-    pub(super) function: String,
-    /// The path with which the error's expression begins, such as `ReadError::NotFound`.
-    pub(super) error: String,
-}
-
 /// The code of some crates, without their tests.
 #[derive(Default)]
 pub(super) struct Source {
     /// A nested function follows the one that contains it.
     pub(super) functions: Vec<Function>,
-    pub(super) branches: Vec<Branch>,
 }
 
 impl Source {
     /// Reads the libraries in these directories.
-    pub(super) fn of_crates<'a>(directories: impl Iterator<Item = &'a str>) -> Result<Self> {
+    pub(super) fn of_crates(directories: &[&str]) -> Result<Self> {
         let mut source = Self::default();
         for directory in directories {
             source.add_module(&format!("{directory}/src/lib.rs"), &format!("{directory}/src"))?;
@@ -87,12 +76,6 @@ impl Source {
         let mut functions = self.functions.iter();
         functions.rposition(|function| function.lines.contains(&line) && function.file == file)
     }
-}
-
-/// Whether a file belongs to the crate in this directory.
-pub(super) fn is_in_crate(file: &str, directory: &str) -> bool {
-    let rest = file.strip_prefix(directory);
-    rest.is_some_and(|rest| rest.starts_with("/src/"))
 }
 
 struct Finder<'a> {
@@ -168,23 +151,6 @@ impl<'ast> Visit<'ast> for Finder<'_> {
             self.function(&item.attrs, &item.sig, body);
         }
     }
-
-    fn visit_expr_call(&mut self, call: &'ast syn::ExprCall) {
-        if matches!(&*call.func, Expr::Path(callee) if callee.path.is_ident("Err"))
-            && let Some(error) = call.args.first()
-        {
-            let is_in_path = |character: &char| character.is_alphanumeric() || "_:".contains(*character);
-            let text = &self.text[error.span().byte_range()];
-            let path: String = text.chars().take_while(is_in_path).collect();
-            self.source.branches.push(Branch {
-                file: self.file.to_owned(),
-                line: call.span().start().line,
-                function: self.path.join("::"),
-                error: if path.is_empty() { "…".into() } else { path },
-            });
-        }
-        visit::visit_expr_call(self, call);
-    }
 }
 
 #[cfg(test)]
@@ -199,23 +165,6 @@ mod tests {
 
     fn names(source: &Source) -> Vec<&str> {
         source.functions.iter().map(|function| &*function.name).collect()
-    }
-
-    #[test]
-    fn constructed_errors_are_branches_and_patterns_are_not() {
-        let text = "fn read() {
-            match row {
-                Err(Broken) => Ok(()),
-                Ok(None) => Err(ReadError::NotFound { name }),
-            }
-        }";
-        let branch = Branch {
-            file: "a.rs".into(),
-            line: 4,
-            function: "read".into(),
-            error: "ReadError::NotFound".into(),
-        };
-        assert_eq!(parse(text).0.branches, [branch]);
     }
 
     #[test]
@@ -240,12 +189,11 @@ mod tests {
     #[test]
     fn tests_are_left_out() {
         let text = "mod a; mod b { mod c; } #[cfg(test)] mod tests;
-            #[cfg(test)] mod helpers { fn f() { Err(E) } }
+            #[cfg(test)] mod helpers { fn f() {} }
             impl A { #[cfg(test)] fn f() {} fn g() {} }";
         let (source, modules) = parse(text);
         assert_eq!(modules, ["a", "b/c"]);
         assert_eq!(names(&source), ["A::g"]);
-        assert_eq!(source.branches, []);
     }
 
     #[test]
