@@ -30,11 +30,8 @@ groups:
           runbook: docs/operations/clusters.md#when-a-leader-fails
 
       # A leader that lost its majority still calls itself the leader, so HoldfastGroupWithoutLeader doesn't see it.
-      # The share of connected peers is for nodes of earlier versions, in which every node has every group.
       - alert: HoldfastMajorityLost
-        expr: >-
-          min by (job, instance) (holdfast_raft_quorum_connected) == 0
-          or (avg by (job, instance) (holdfast_peer_connected) < 0.5 unless on (job, instance) holdfast_raft_quorum_connected)
+        expr: min by (job, instance) (holdfast_raft_quorum_connected) == 0
         for: 1m
         labels:
           severity: page
@@ -182,13 +179,11 @@ groups:
             {{ $value | humanizePercentage }} of its file descriptors are in use. At the limit, the node cannot accept connections.
           runbook: docs/operations/deploy.md#connections
 
-      # Relative to the lifetime: tools renew a certificate when a third is left. The fixed times are for nodes of earlier versions.
+      # Relative to the lifetime: tools renew a certificate when a third is left.
       - alert: HoldfastCertificateExpiring
         expr: >-
-          holdfast_certificate_expiry_seconds - time() < (
-            clamp_max((holdfast_certificate_expiry_seconds - holdfast_certificate_valid_from_seconds) / 6, 30 * 86400)
-            or holdfast_certificate_expiry_seconds * 0 + 14 * 86400
-          )
+          holdfast_certificate_expiry_seconds - time() <
+          clamp_max((holdfast_certificate_expiry_seconds - holdfast_certificate_valid_from_seconds) / 6, 30 * 86400)
         for: 1h
         labels:
           severity: ticket
@@ -199,10 +194,8 @@ groups:
 
       - alert: HoldfastCertificateLastDay
         expr: >-
-          holdfast_certificate_expiry_seconds - time() < (
-            clamp_max((holdfast_certificate_expiry_seconds - holdfast_certificate_valid_from_seconds) / 12, 86400)
-            or holdfast_certificate_expiry_seconds * 0 + 86400
-          )
+          holdfast_certificate_expiry_seconds - time() <
+          clamp_max((holdfast_certificate_expiry_seconds - holdfast_certificate_valid_from_seconds) / 12, 86400)
         for: 5m
         labels:
           severity: page

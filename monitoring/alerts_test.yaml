@@ -46,23 +46,6 @@ tests:
       - { series: 'holdfast_peer_connected{job="holdfast",instance="a:4437",peer="2"}', values: '0x10' }
     alert_rule_test:
       - { eval_time: 9m, alertname: HoldfastPeerUnreachable, exp_alerts: [] }
-  # A node of three reaches no other, another one still reaches one.
-  - interval: 1m
-    input_series:
-      - { series: 'holdfast_peer_connected{job="holdfast",instance="a:4437",peer="2"}', values: '0x10' }
-      - { series: 'holdfast_peer_connected{job="holdfast",instance="a:4437",peer="3"}', values: '0x10' }
-      - { series: 'holdfast_peer_connected{job="holdfast",instance="b:4437",peer="1"}', values: '0x10' }
-      - { series: 'holdfast_peer_connected{job="holdfast",instance="b:4437",peer="3"}', values: '1x10' }
-    alert_rule_test:
-      - { eval_time: 0m, alertname: HoldfastMajorityLost, exp_alerts: [] }
-      - eval_time: 2m
-        alertname: HoldfastMajorityLost
-        exp_alerts:
-          - exp_labels: { severity: page, job: holdfast, instance: "a:4437" }
-            exp_annotations:
-              summary: Node a:4437 cannot reach a quorum
-              description: a:4437 is connected to too few voters of a group, whose writes and linearizable reads may fail.
-              runbook: docs/operations/recovery.md#loss-of-a-quorum
   # One node reaches most peers but no quorum of a group; another reaches all quorums but few peers.
   - interval: 1m
     input_series:
@@ -295,6 +278,8 @@ tests:
     input_series:
       - { series: 'holdfast_certificate_expiry_seconds{job="holdfast",instance="a:4437"}', values: '518400x100' }
       - { series: 'holdfast_certificate_expiry_seconds{job="holdfast",instance="b:4437"}', values: '5184000x100' }
+      - { series: 'holdfast_certificate_valid_from_seconds{job="holdfast",instance="a:4437"}', values: '-6739200+0x100' }
+      - { series: 'holdfast_certificate_valid_from_seconds{job="holdfast",instance="b:4437"}', values: '-6739200+0x100' }
     alert_rule_test:
       - { eval_time: 50m, alertname: HoldfastCertificateExpiring, exp_alerts: [] }
       - eval_time: 80m
@@ -310,6 +295,8 @@ tests:
     input_series:
       - { series: 'holdfast_certificate_expiry_seconds{job="holdfast",instance="a:4437"}', values: '43200x20' }
       - { series: 'holdfast_certificate_expiry_seconds{job="holdfast",instance="b:4437"}', values: '518400x20' }
+      - { series: 'holdfast_certificate_valid_from_seconds{job="holdfast",instance="a:4437"}', values: '-6739200+0x20' }
+      - { series: 'holdfast_certificate_valid_from_seconds{job="holdfast",instance="b:4437"}', values: '-6739200+0x20' }
     alert_rule_test:
       - { eval_time: 4m, alertname: HoldfastCertificateLastDay, exp_alerts: [] }
       - eval_time: 10m

@@ -48,8 +48,6 @@ exemptions! {
         "A live read gets a new record only after the earlier ones, which can take long if they have 64 KiB or more.",
     MissingPredecessor "missing-predecessor" 5%
         "An append waits for its predecessor again at each new leader, which can exceed the client's timeout.",
-    UpgradeUnfinished "upgrade-unfinished" 5%
-        "A new feature is unavailable while a node runs an older version.",
     StaleOffset "stale-offset" 10%
         "An offset from a deleted incarnation of a stream may point into the middle of a record.",
     RetriedAppend "retried-append" 5%

@@ -20,8 +20,6 @@ pub struct Coverage {
     pub on_disks: u64,
     /// Objects that were uploaded.
     pub moved: u64,
-    /// Indexes of an earlier version that nodes migrated.
-    pub taken_over: u64,
     /// Nodes that did not return from damage beyond repair.
     pub stayed_down: u64,
     /// Procedures that the operator completed.
@@ -36,8 +34,8 @@ pub struct Coverage {
     pub timed_during_faults: u64,
     /// Failovers that had a time limit.
     pub timed_failovers: u64,
-    /// Nodes that were upgraded from a version whose index needs no migration.
-    pub upgraded_in_place: u64,
+    /// Nodes that were upgraded.
+    pub upgraded: u64,
     /// Resumptions that got 412, because their stream was recreated or rolled back.
     pub rejected_resumptions: u64,
     /// Pages that were read with `tail`.

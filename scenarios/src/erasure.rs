@@ -20,7 +20,6 @@ use net::rt;
 use node::admin_api::Erasure;
 use node::config::OnSnapshot;
 use node::ids::NodeId;
-use node::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use sim::actor::{Actor, Violation};
@@ -127,7 +126,7 @@ impl Actor for Eraser {
             let status = rt::timeout(DEADLINE, erasure_status(&context.cluster)).await.ok();
             Violation::new("erasure-completion", format!("the eraser still waits, at {status:?}"))
         };
-        let needs = Needs::EVERY_NODE.with_log_format(LOG_FORMAT_STORAGE);
+        let needs = Needs::EVERY_NODE;
         let rounds = run_rounds(context, transport);
         context.complete(needs, FINISHES_WITHIN, rounds, overdue).await
     }
@@ -144,11 +143,10 @@ async fn run_rounds(context: &Context, transport: &Arc<SimTransport>) -> Result<
         join_all(subjects[earlier..].iter_mut().map(Subject::create)).await;
 
         let is_periodic = !every.is_zero() && every <= PERIOD_MAX && rng.random_bool(0.7);
-        let is_exact = knows_inherited_ranges(cluster);
         let check = async {
             let report = erase(cluster, is_periodic).await?;
             // At once, because other background work may remove what the erasure has missed.
-            let searched = search(cluster, &report, is_exact, &subjects).await;
+            let searched = search(cluster, &report, &subjects).await;
             // A result that the loss of nodes has distorted is dropped meanwhile.
             let verified = join_all(subjects.iter_mut().map(Subject::verify)).await;
             verified.into_iter().collect::<Result<(), _>>()?;
@@ -156,18 +154,13 @@ async fn run_rounds(context: &Context, transport: &Arc<SimTransport>) -> Result<
         };
         let report = context.within_era(era, check).await.transpose()?.flatten();
         if let Some(report) = report.filter(|_| context.state.is_stopped()) {
-            return outlast_backups(cluster, report, is_exact, &subjects).await;
+            return outlast_backups(cluster, report, &subjects).await;
         }
     }
 }
 
 fn incomplete(because: String) -> Violation {
     Violation::new(COMPLETENESS, because)
-}
-
-/// Whether references are narrowed to what their forks inherit.
-fn knows_inherited_ranges(cluster: &Cluster) -> bool {
-    cluster.log_format() >= LOG_FORMAT_ATTEMPTS
 }
 
 /// The report of the next erasure, which all members must confirm.
@@ -196,7 +189,7 @@ async fn erase(cluster: &Cluster, is_periodic: bool) -> Result<Erasure, Violatio
 }
 
 /// Searches all storage. Returns whether the result is conclusive.
-async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &[Subject]) -> Result<bool, Violation> {
+async fn search(cluster: &Cluster, report: &Erasure, subjects: &[Subject]) -> Result<bool, Violation> {
     let (covered, others) = files_after(cluster, report).await;
     let covered = erasure_completeness::find_markers(&covered);
     let mut anywhere = erasure_completeness::find_markers(&others);
@@ -207,7 +200,7 @@ async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &
         // A late write can only add data.
         let live = [subject.live.clone(), subject.inherited()].concat();
         erasure_completeness::check(&anywhere, &[], &live).map_err(|found| violation(found.because))?;
-        if let Err(because) = subject.check(report, is_exact, &covered) {
+        if let Err(because) = subject.check(report, &covered) {
             if !cluster.exempt_if(subject.is_in_doubt, Exemption::ErasureBeforeLateWrite) {
                 return Err(violation(because));
             }
@@ -218,12 +211,7 @@ async fn search(cluster: &Cluster, report: &Erasure, is_exact: bool, subjects: &
 }
 
 /// What an erasure has left in backups must disappear after their retention, without another erasure.
-async fn outlast_backups(
-    cluster: &Cluster,
-    mut report: Erasure,
-    is_exact: bool,
-    subjects: &[Subject],
-) -> Result<(), Violation> {
+async fn outlast_backups(cluster: &Cluster, mut report: Erasure, subjects: &[Subject]) -> Result<(), Violation> {
     let retention = cluster.shape().config.cold.backup_retention.unwrap_or_default();
     if report.remains.backup_until_ms.take().is_none() || retention > PERIOD_MAX || !cluster.has_right_clocks() {
         return Ok(());
@@ -231,7 +219,7 @@ async fn outlast_backups(
     cluster.sleep(retention).await;
     let began = rt::Instant::now();
     loop {
-        match search(cluster, &report, is_exact, subjects).await {
+        match search(cluster, &report, subjects).await {
             Err(_) if began.elapsed() < SWEPT_WITHIN => cluster.sleep(DEADLINE).await,
             Err(found) => return Err(incomplete(format!("after the backup retention, {}", found.because))),
             Ok(_) => return Ok(()),
@@ -265,15 +253,10 @@ impl Subject {
         forks.flat_map(|fork| fork.inherited.clone()).collect()
     }
 
-    /// Unless the erasure `is_exact`, a source may not know what its forks inherit, and keep more.
-    fn check(&self, report: &Erasure, is_exact: bool, covered: &Found<'_>) -> Result<(), String> {
+    fn check(&self, report: &Erasure, covered: &Found<'_>) -> Result<(), String> {
         let forks = || self.forks.iter().enumerate().filter(|(_, fork)| fork.exists);
         let inherited = self.inherited();
         let has_forks = forks().next().is_some();
-        let may_keep_more = has_forks && !is_exact && (!self.exists || self.trimmed > 0);
-        if self.cluster.exempt_if(may_keep_more, Exemption::ActorDuringUpgrade) {
-            return Ok(());
-        }
         let is_kept = |marker: &String| inherited.contains(marker) || has_forks && *marker == self.name;
         let (kept, erased): (Vec<_>, Vec<_>) = self.deleted.iter().cloned().partition(is_kept);
         erasure_completeness::check(covered, &erased, &[]).map_err(|found| found.because)?;
@@ -392,8 +375,7 @@ impl Subject {
     }
 
     async fn fork(&mut self) {
-        // Before log format 12, an erasure does not wait for the releases of a long chain.
-        let may_nest = knows_inherited_ranges(&self.cluster) && self.rng.random_bool(0.6);
+        let may_nest = self.rng.random_bool(0.6);
         let source = self.forks.iter().rposition(|fork| may_nest && fork.exists);
         let path = source.map_or(self.stream(), |number| self.fork_stream(number));
         let (start, markers) = match source {

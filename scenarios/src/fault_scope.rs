@@ -72,7 +72,7 @@ pub(crate) fn scope(fault: &Fault) -> Scope<'_> {
         | Fault::Crash(_)
         | Fault::PowerLoss(_)
         | Fault::LoseZone(_)
-        | Fault::OldIndex(_)
+        | Fault::Upgrade(_)
         | Fault::DieInOperation { .. }
         | Fault::ChangeAddress(_)
         | Fault::LoseDisk(_) => Scope::Downtime,

@@ -31,8 +31,6 @@ pub(crate) struct Needs {
     pub(crate) repairs: bool,
     pub(crate) object_store: bool,
     pub(crate) clocks: bool,
-    /// The lowest log format that supports it.
-    pub(crate) log_format: u8,
     /// Whether it may wait for an admin operation or a procedure.
     pub(crate) no_operation: bool,
     /// Whether an election may interrupt it, even one that is due to balancing.
@@ -69,16 +67,10 @@ impl Needs {
             repairs: true,
             object_store: true,
             clocks: true,
-            log_format: 0,
             no_operation: false,
             no_election: false,
             no_corruption: false,
         }
-    }
-
-    pub(crate) const fn with_log_format(mut self, log_format: u8) -> Self {
-        self.log_format = log_format;
-        self
     }
 
     pub(crate) const fn without_elections(mut self) -> Self {

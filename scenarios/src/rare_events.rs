@@ -21,7 +21,7 @@ pub(crate) struct Evidence<'a> {
     pub rare: Rare,
     /// Reads of the object store.
     pub object_reads: u64,
-    /// Compressed objects and backup files.
+    /// Compressed objects.
     pub compressed_puts: u64,
     /// The events that actors have counted.
     pub of_actors: &'a BTreeMap<&'static str, u64>,
@@ -78,7 +78,6 @@ const ALL: &[RareEvent] = &[
         e.count(|event| matches!(event.ending, Ending::Refused(Refusal::Fenced { .. })))
     }),
     ("append with an unknown outcome was stored", |e| e.unknown_and_read()),
-    (INDEX_MIGRATED, |e| e.logged("index_migrated")),
     (REPLICA_RELEASED, |e| e.logged("replica_released")),
     ("object store read", |e| e.object_reads),
     ("compressed file uploaded", |e| e.compressed_puts),
@@ -91,9 +90,6 @@ const ALL: &[RareEvent] = &[
     }),
     ("drain timed out", |e| e.logged("drain_timeout")),
 ];
-
-/// The point of an upgrade.
-pub(crate) const INDEX_MIGRATED: &str = "index of an earlier version migrated";
 
 const SNAPSHOT: &str = "snapshot_installed";
 

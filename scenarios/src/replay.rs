@@ -76,7 +76,7 @@ impl Replay {
         self
     }
 
-    /// All nodes begin as an earlier version, each until the fault `old-index`.
+    /// All nodes begin as an earlier version, each until the fault `upgrade`.
     #[must_use]
     pub fn from_earlier_version(mut self) -> Self {
         self.parameters.earlier_version = true;

@@ -18,7 +18,6 @@ use jepsen::transport::Transport;
 use node::access::{Digest, Right};
 use node::admin_api::TokenRevoked;
 use node::config::Config;
-use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
 use serde_json::json;
 use sim::actor::{Actor, Violation};
@@ -105,7 +104,7 @@ impl Actor for Revocations {
     async fn finish(&mut self) -> Result<(), Violation> {
         let running = Vec::from_iter(running(&self.cluster).map(|(at, _)| at));
         let mut attempts = self.context.attempts();
-        let needs = Needs::SERVICE.with_log_format(LOG_FORMAT_STORAGE);
+        let needs = Needs::SERVICE;
         for &node in running.iter().cycle() {
             if self.progress().acknowledged.is_empty() {
                 self.revoke(node, Some(0), &token(0)).await?;

@@ -55,7 +55,7 @@ const REDIRECTS_MAX: usize = 5;
 const HALF_CLOSED_EVERY: u32 = 41;
 
 /// The codes of server errors that need no fault.
-const WITHOUT_FAULT: [&str; 3] = ["upgrade_unfinished", "bucket_busy", "fork_source_changed"];
+const WITHOUT_FAULT: [&str; 2] = ["bucket_busy", "fork_source_changed"];
 
 /// The connections of one client to all nodes.
 pub struct SimTransport {
@@ -259,10 +259,8 @@ impl SimTransport {
             return;
         }
         let code = format::error_code(response).unwrap_or_default();
-        // The response to HEAD has no code, and an earlier version lacks some routes.
-        let shape = self.cluster.shape();
-        let is_old = shape.begins_old || shape.config.raft.log_format_max() < node::stream::LOG_FORMAT;
-        let is_upgrade = is_old && (code.is_empty() || code == "not_implemented");
+        // Only a request that needs the newest log format waits for an upgrade.
+        let is_upgrade = self.cluster.shape().begins_old && code == "upgrade_unfinished";
         if !is_upgrade && !WITHOUT_FAULT.contains(&code.as_str()) {
             let (status, body) = (response.status(), String::from_utf8_lossy(response.body()));
             let what = format!("failed without a fault: {status} {}", body.trim_end());
@@ -318,7 +316,7 @@ impl Transport for SimTransport {
             let mut until_ns = began_ns + nanos(deadline);
             let adds_token = self.adds_token(&request);
             let batches = self.batches.as_ref().filter(|_| pause.is_zero());
-            let mut item = batches.and_then(|batches| batches.item(node, &request));
+            let mut item = batches.and_then(|batches| batches.item(&request));
             let mut request = self.addressed(node, request)?;
             if adds_token {
                 self.try_without_right(&request, self.calls.load(Ordering::Relaxed))

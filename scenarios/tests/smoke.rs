@@ -26,7 +26,7 @@ const COVERAGE_SEEDS: u64 = 12;
 const SEEDS_AFTER: u64 = 40;
 
 /// Rare events that the first seed of every scenario does not show, and where they were seen: a scenario and a seed.
-const SEEN: [(&str, &str, u64); 8] = [
+const SEEN: [(&str, &str, u64); 7] = [
     ("bucket deletion finished by another node", "bucket-deletion-race", 149),
     ("failed fork released its source", "forks-under-partitions", 138),
     ("drain timed out", "tiering", 104),
@@ -34,7 +34,6 @@ const SEEN: [(&str, &str, u64); 8] = [
     ("Raft snapshot transfer restarted", "snapshot-receiver-restarts", 102),
     ("upload of a stream snapshot abandoned", "snapshot-trim-race", 105),
     ("disk corruption detected", "disk-corruption", 117),
-    ("index of an earlier version migrated", "rolling-upgrade", 102),
 ];
 
 /// The run of the same seed in another process, if it differs.

@@ -23,7 +23,6 @@ use storage::{
 };
 
 use crate::events::{EventSink, word_of};
-use crate::invariant::compression_deferral::{HEAD_BYTES, is_compressed};
 
 /// Shorter responses are not truncated: the same length twice in a row would look like a truncated object.
 const TRUNCATED_BYTES_MIN: usize = 64;
@@ -147,8 +146,8 @@ impl SimulatedColdStore {
     /// Counts an object that was put, also by way of S3.
     pub(crate) fn count_put(&self, key: &str) {
         self.lock().puts += u64::from(!key.contains(node::objects::MARK_PREFIX));
-        if let Some(Ok(head)) = self.objects.get_range(key, 0..HEAD_BYTES).now_or_never() {
-            self.lock().compressed_puts += u64::from(is_compressed(&head));
+        if let Some(Ok(head)) = self.objects.get_range(key, 0..5).now_or_never() {
+            self.lock().compressed_puts += u64::from(head == b"HFOB\x02"[..]);
         }
     }
 

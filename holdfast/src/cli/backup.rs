@@ -66,8 +66,7 @@ impl BackupNowArgs {
                         response => break response,
                     }
                 };
-                let done: Acknowledged =
-                    parse(response.map_err(|failure| failure.of_new_route("`backup now`"))?.body())?;
+                let done: Acknowledged = parse(response?.body())?;
                 if server.json {
                     io.print(json!(done))
                 } else {

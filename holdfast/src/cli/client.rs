@@ -1,4 +1,4 @@
-//! HTTP client of the commands: hyper-util's connection pool, with rustls for `https://`.
+//! HTTP client of the commands: the choice of a node, credentials, redirects, and what a failure means.
 
 use std::{
     error::Error,
@@ -8,24 +8,22 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header, request::Builder};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::{Body, Incoming};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Body as _;
 use net::rt::{self, Mutex};
 use node_transfer::client::remote::ResponseLimit;
 pub(super) use node_transfer::client::response::{header, is_json, is_true, next_offset, parse};
-use rustls::ClientConfig;
+use percent_encoding::percent_decode_str;
+use reqwest::Body;
+use sse_stream::{Sse, SseByteStream};
 
 use super::{
     ServerArgs, Variables, access_token::AccessToken, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes,
     tls::Certificates,
 };
-use crate::http_client::{USER_AGENT, origin, parse_url, redirect, root_cause, tls_error};
+use crate::http_client::{self, origin, parse_url, redirect, root_cause, tls_error};
 
 /// The server if neither `--url` nor `HOLDFAST_URL` names one.
 const DEFAULT_URL: &str = "http://127.0.0.1:4437";
@@ -35,8 +33,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long a body may stall: longer than servers wait between heartbeats.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long an idle connection is kept: shorter than servers keep theirs.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -50,8 +46,6 @@ const ERROR_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The code of a failed TLS handshake.
 const NOT_TRUSTED: &str = "not_trusted";
-
-type HttpClient = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// An extension of a request: see [`Server::get_from_member`].
 #[derive(Clone, Copy)]
@@ -70,7 +64,7 @@ pub(super) struct Server {
     is_source: bool,
     certificates: Certificates,
     /// For `http://` and `https://`, each created on first use: only the second needs the system's trust store.
-    clients: Mutex<[Option<HttpClient>; 2]>,
+    clients: Mutex<[Option<reqwest::Client>; 2]>,
     /// Whether a request has reached the server. Until then, a connection failure is not retried.
     was_reached: AtomicBool,
 }
@@ -166,12 +160,18 @@ impl Server {
         self.certificates.trusts_all = true;
     }
 
-    fn client(&self, target: &Uri) -> Result<HttpClient, Failure> {
+    fn client(&self, target: &Uri) -> Result<reqwest::Client, Failure> {
         let is_https = redirect::is_https(target);
         let mut clients = self.clients.acquire();
         match &mut clients[usize::from(is_https)] {
             Some(client) => Ok(client.clone()),
-            none => Ok(none.insert(http_client(self.certificates.config(is_https)?)).clone()),
+            none => {
+                let builder = http_client::builder(self.certificates.config(is_https)?);
+                let built = builder.no_decompression().pool_idle_timeout(IDLE_TIMEOUT).build();
+                Ok(none
+                    .insert(built.map_err(|error| Failure::local(io::Error::other(error)))?)
+                    .clone())
+            }
         }
     }
 
@@ -199,12 +199,11 @@ impl Server {
     }
 
     /// Sends a request, follows redirects, and returns a successful response with its body still to be read.
-    pub(super) async fn open(&self, request: Builder, body: impl Into<Bytes>) -> Result<Response<Incoming>, Failure> {
+    pub(super) async fn open(&self, request: Builder, body: impl Into<Bytes>) -> Result<Response<Body>, Failure> {
         let mut request = request
-            .header(header::USER_AGENT, USER_AGENT)
             // Offsets count uncompressed bytes, and a resumed read relies on that.
             .header(header::ACCEPT_ENCODING, "identity")
-            .body(Full::new(body.into()))
+            .body(body.into())
             .map_err(|_| Failure::misused("an argument contains characters that HTTP headers do not allow"))?;
         // A request with a wake token keeps it.
         let is_trusted = self.is_configured(request.uri()) || request.extensions().get::<ListedMember>().is_some();
@@ -243,7 +242,7 @@ impl Server {
     }
 
     /// Sends a request to the server of its URL, and follows redirects.
-    async fn follow(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
+    async fn follow(&self, mut request: Request<Bytes>) -> Result<Response<Body>, Failure> {
         for _ in 0..=redirect::REDIRECTS_MAX {
             let response = self.send(request.clone()).await?;
             if response.status().is_success() {
@@ -293,12 +292,14 @@ impl Server {
         }
     }
 
-    async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Failure> {
+    async fn send(&self, request: Request<Bytes>) -> Result<Response<Body>, Failure> {
         let client = self.client(request.uri())?;
         let url = request.uri().clone();
         let is_safe = request.method().is_safe();
-        let result = match rt::timeout(RESPONSE_TIMEOUT, client.request(request)).await {
-            Ok(result) => result.map_err(|error| failed_exchange(&error, &url, is_safe)),
+        let result = match rt::timeout(RESPONSE_TIMEOUT, client.execute(with_same_path(request)?)).await {
+            Ok(result) => result
+                .map(Response::from)
+                .map_err(|error| failed_exchange(&error, &url, is_safe)),
             Err(rt::Elapsed) => Err(Failure::timeout(
                 is_safe,
                 format!("timed out waiting for a response from {}", origin(&url)),
@@ -327,7 +328,18 @@ fn relevance(failure: &Failure) -> (bool, bool, bool) {
     )
 }
 
-fn failed_exchange(error: &legacy::Error, url: &Uri, is_safe: bool) -> Failure {
+/// The library resolves `.`, `..` and backslashes as a browser does, so the request would reach another stream.
+fn with_same_path(request: Request<Bytes>) -> Result<reqwest::Request, Failure> {
+    let path = request.uri().path().to_owned();
+    let converted = reqwest::Request::try_from(request).map_err(|error| Failure::misused(cause(&error)))?;
+    if percent_decode_str(converted.url().path()).ne(percent_decode_str(&path)) {
+        let message = format!("invalid path {path}: no segment may be . or .., and a backslash must be written %5C");
+        return Err(Failure::refused("bad_path", message));
+    }
+    Ok(converted)
+}
+
+fn failed_exchange(error: &reqwest::Error, url: &Uri, is_safe: bool) -> Failure {
     let server = origin(url);
     let cause = cause(error);
     // With TLS 1.3, the alert that rejects a client certificate arrives after the handshake.
@@ -344,7 +356,8 @@ fn failed_exchange(error: &legacy::Error, url: &Uri, is_safe: bool) -> Failure {
         Failure::no_response(true, format!("cannot connect to {server}: {cause}"))
     } else {
         // hyper cancels only what it has not begun to write.
-        let source = error.source().and_then(|source| source.downcast_ref::<hyper::Error>());
+        let mut sources = std::iter::successors(error.source(), |&error| error.source());
+        let source = sources.find_map(|source| source.downcast_ref::<hyper::Error>());
         let was_sent = !source.is_some_and(hyper::Error::is_canceled);
         Failure::no_response(is_safe || !was_sent, format!("connection to {server} lost: {cause}"))
     }
@@ -362,7 +375,7 @@ fn cause(error: &(dyn Error + 'static)) -> String {
 }
 
 /// The next chunk of a body; `None` at its end.
-pub(super) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, Failure> {
+pub(super) async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, Failure> {
     loop {
         match rt::timeout(STALL_TIMEOUT, body.frame()).await {
             Err(rt::Elapsed) => return Err(Failure::timeout(true, "the response stalled")),
@@ -380,18 +393,32 @@ pub(super) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, Fai
     }
 }
 
-fn http_client(tls: ClientConfig) -> HttpClient {
-    let mut connector = HttpConnector::new();
-    connector.enforce_http(false);
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(tls)
-        .https_or_http()
-        .enable_http1()
-        .wrap_connector(connector);
-    legacy::Client::builder(TokioExecutor::new())
-        .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE_TIMEOUT)
-        .build(connector)
+/// The chunks of a body.
+pub(super) fn chunks(body: Body) -> impl Stream<Item = Result<Bytes, Failure>> {
+    stream::try_unfold(body, async |mut body| {
+        Ok(next_chunk(&mut body).await?.map(|chunk| (chunk, body)))
+    })
+}
+
+/// A server-sent event.
+pub(super) struct Event {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) data: Vec<u8>,
+}
+
+/// The server-sent events of a body that have data.
+pub(super) fn events(body: Body) -> impl Stream<Item = Result<Event, Failure>> + Unpin {
+    let event = |parsed: Result<Sse, sse_stream::Error>| match parsed {
+        Ok(Sse { id, event, data, .. }) => Some(Ok(Event {
+            id: id.unwrap_or_default(),
+            name: event.unwrap_or_default(),
+            data: data?.into(),
+        })),
+        Err(sse_stream::Error::Body(error)) => Some(Err(*error.downcast().expect("`chunks` fails with a `Failure`"))),
+        Err(_) => Some(Err(Failure::invalid_response(
+            "the server sent an event that is not UTF-8",
+        ))),
+    };
+    SseByteStream::new(Box::pin(chunks(body))).filter_map(move |parsed| std::future::ready(event(parsed)))
 }

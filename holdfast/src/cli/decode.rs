@@ -1,4 +1,4 @@
-//! Decoders of JSON arrays, server-sent events and base64.
+//! Decoders of JSON and base64.
 
 use std::fmt;
 
@@ -80,66 +80,6 @@ fn take_value<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(value)
 }
 
-/// One server-sent event.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Event {
-    pub(super) id: Vec<u8>,
-    pub(super) name: Vec<u8>,
-    /// Its lines, joined by line feeds.
-    pub(super) data: Vec<u8>,
-}
-
-/// Incremental parser of server-sent events.
-#[derive(Debug, Default)]
-pub(super) struct EventParser {
-    /// The beginning of an event that is not complete.
-    rest: Vec<u8>,
-    /// How much of `rest` holds no end of an event.
-    searched: usize,
-}
-
-impl EventParser {
-    pub(super) fn push(&mut self, bytes: &[u8]) {
-        self.rest.extend_from_slice(bytes);
-    }
-
-    /// The next complete event. Comments are skipped.
-    pub(super) fn next(&mut self) -> Option<Event> {
-        loop {
-            let from = self.searched.saturating_sub(1);
-            let Some(end) = self.rest[from..].windows(2).position(|pair| pair == b"\n\n") else {
-                self.searched = self.rest.len();
-                return None;
-            };
-            let text: Vec<u8> = self.rest.drain(..from + end + 2).collect();
-            self.searched = 0;
-            let mut event = Event::default();
-            let mut lines = 0;
-            for line in text[..text.len() - 2].split(|byte| *byte == b'\n') {
-                let line = line.strip_suffix(b"\r").unwrap_or(line);
-                let colon = line.iter().position(|byte| *byte == b':').unwrap_or(line.len());
-                let value = line.get(colon + 1..).unwrap_or_default();
-                let value = value.strip_prefix(b" ").unwrap_or(value);
-                match &line[..colon] {
-                    b"id" => event.id = value.to_vec(),
-                    b"event" => event.name = value.to_vec(),
-                    b"data" => {
-                        if lines > 0 {
-                            event.data.push(b'\n');
-                        }
-                        lines += 1;
-                        event.data.extend_from_slice(value);
-                    }
-                    _ => {}
-                }
-            }
-            if lines > 0 {
-                return Some(event);
-            }
-        }
-    }
-}
-
 /// Decodes the base64 of an event, which may be broken into lines.
 pub(super) fn base64(text: &[u8]) -> Result<Vec<u8>, Failure> {
     let digits: Vec<u8> = text.iter().copied().filter(|byte| !b"\n\r=".contains(byte)).collect();
@@ -185,26 +125,6 @@ mod tests {
         }
         for invalid in ["", "{}", "[1]", r#"{"a"}"#, r#"{"a":}"#, "{1:2}"] {
             assert_eq!(json_member(invalid.as_bytes(), "a"), None, "{invalid}");
-        }
-    }
-
-    #[test]
-    fn events_are_parsed_wherever_the_input_is_split() {
-        let sent = b": hello\n\nevent: data\ndata:one\ndata:\ndata:  two\n\nevent: control\ndata: {}\n\ndata: half";
-        for split in 0..sent.len() {
-            let mut events = EventParser::default();
-            let mut found = Vec::new();
-            for part in [&sent[..split], &sent[split..]] {
-                events.push(part);
-                while let Some(event) = events.next() {
-                    found.push((event.name, event.data));
-                }
-            }
-            let expected = [
-                (b"data".to_vec(), b"one\n\n two".to_vec()),
-                (b"control".to_vec(), b"{}".to_vec()),
-            ];
-            assert_eq!(found, expected, "split at {split}");
         }
     }
 

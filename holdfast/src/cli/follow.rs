@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
+use futures_util::TryStreamExt;
 use http::{Request, Uri};
 use node::stream::StreamName;
 use node_transfer::Selection;
@@ -10,8 +11,8 @@ use serde::Deserialize;
 
 use super::{
     IoStreams,
-    client::{Server, next_chunk},
-    decode::{EventParser, json_member, json_messages},
+    client::{Server, events},
+    decode::{json_member, json_messages},
     failure::Failure,
     printer::{Columns, Printer},
     retry::Retry,
@@ -148,29 +149,26 @@ async fn print_events(
     if !last_id.is_empty() {
         request = request.header("last-event-id", &last_id[..]);
     }
-    let mut body = server.open(request, "").await?.into_body();
-    let mut events = EventParser::default();
-    while let Some(chunk) = next_chunk(&mut body).await? {
-        events.push(&chunk);
-        while let Some(event) = events.next() {
-            match &event.name[..] {
-                b"data" => {
-                    let kind = match last_id.is_empty() {
-                        true => EventKind::Inventory(start),
-                        false => EventKind::Changes,
-                    };
-                    for item in json_messages(&event.data).ok_or_else(invalid_event)? {
-                        print_item(item, kind, server.json, printer)?;
-                    }
-                    printer.flush()?;
-                    *last_id = event.id;
+    let body = server.open(request, "").await?.into_body();
+    let mut events = events(body);
+    while let Some(event) = events.try_next().await? {
+        match &event.name[..] {
+            "data" => {
+                let kind = match last_id.is_empty() {
+                    true => EventKind::Inventory(start),
+                    false => EventKind::Changes,
+                };
+                for item in json_messages(&event.data).ok_or_else(invalid_event)? {
+                    print_item(item, kind, server.json, printer)?;
                 }
-                b"overflow" => {
-                    let message = "more streams match than http.follow_streams allows: use a longer --prefix";
-                    return Err(Failure::refused("too_many_streams", message));
-                }
-                _ => {}
+                printer.flush()?;
+                *last_id = event.id.into();
             }
+            "overflow" => {
+                let message = "more streams match than http.follow_streams allows: use a longer --prefix";
+                return Err(Failure::refused("too_many_streams", message));
+            }
+            _ => {}
         }
     }
     Ok(())

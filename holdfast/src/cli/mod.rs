@@ -437,7 +437,7 @@ impl StreamCommand {
         let target = |stream: &str| target::stream(&server.url, stream);
         match self {
             Self::Create(mut args) => {
-                // Not a usage error: the exit code of an invalid time is that of a rejected request, as in 0.4.0.
+                // Not a usage error: the exit code of an invalid time is that of a rejected request.
                 let invalid = |error| Failure::refused("bad_expires_at", format!("invalid --expires-at: {error}"));
                 args.expires_at = args
                     .expires_at

@@ -4,11 +4,11 @@ use std::{rc::Rc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use http::{Response, request::Builder};
 use node_transfer::{Console, Failure, Remote, Transport, client::remote::Body};
 
-use super::client::{Server, next_chunk};
+use super::client::{Server, chunks};
 
 impl Server {
     pub(super) fn remote(self, console: Rc<dyn Console>) -> Remote {
@@ -30,10 +30,7 @@ impl Transport for Connections {
 
     async fn open(&self, request: Builder) -> Result<Response<Body>, Failure> {
         let (head, body) = self.0.open(request, "").await?.into_parts();
-        let chunks = stream::try_unfold(body, |mut body| async move {
-            Ok::<_, Failure>(next_chunk(&mut body).await?.map(|chunk| (chunk, body)))
-        });
-        Ok(Response::from_parts(head, chunks.boxed_local()))
+        Ok(Response::from_parts(head, chunks(body).boxed_local()))
     }
 
     fn has_access_token(&self) -> bool {

@@ -23,7 +23,7 @@ pub(super) struct WindowArgs {
     since: Option<String>,
 }
 
-/// Leaves an invalid timestamp to [`WindowArgs::add_to`]: its exit code is that of a rejected request, as in 0.4.0.
+/// Leaves an invalid timestamp to [`WindowArgs::add_to`]: its exit code is that of a rejected request.
 fn since(text: &str) -> Result<String, units::UnitError> {
     units::past_time(text).or_else(|error| text.contains(':').then(|| text.to_owned()).ok_or(error))
 }

@@ -1,11 +1,12 @@
 //! Live reads: by long-poll or server-sent events until the stream is closed, over lost connections.
 
+use futures_util::TryStreamExt;
 use serde_json::Value;
 
 use super::{
     Live,
-    client::{Server, header, is_json, is_true, next_chunk},
-    decode::{EventParser, base64},
+    client::{Server, events, header, is_json, is_true},
+    decode::base64,
     failure::Failure,
     manage,
     printer::Printer,
@@ -68,36 +69,33 @@ async fn follow_events(
     json: bool,
     printer: &mut Printer<'_>,
 ) -> Result<bool, Failure> {
-    let (head, mut body) = server.open(position.request(Some("sse"))?, "").await?.into_parts();
+    let (head, body) = server.open(position.request(Some("sse"))?, "").await?.into_parts();
     let is_base64 = header(&head.headers, "stream-sse-data-encoding") == Some("base64");
-    let (mut events, mut pending) = (EventParser::default(), Vec::new());
+    let (mut events, mut pending) = (events(body), Vec::new());
     // Servers end such a connection about once a minute.
-    while let Some(chunk) = next_chunk(&mut body).await? {
-        events.push(&chunk);
-        while let Some(event) = events.next() {
-            match &event.name[..] {
-                b"data" => pending.push(event.data),
-                b"control" => {
-                    let control: Value = serde_json::from_slice(&event.data)
-                        .map_err(|_| Failure::invalid_response("the server sent a control event that is not JSON"))?;
-                    for data in pending.drain(..) {
-                        if is_base64 {
-                            printer.print(&base64(&data)?)?;
-                        } else {
-                            printer.print_body(json, &data)?;
-                        }
-                    }
-                    printer.flush()?;
-                    if let Some(next) = control["streamNextOffset"].as_str() {
-                        next.clone_into(&mut position.offset);
-                    }
-                    if control["streamClosed"] == true {
-                        printer.check_close(control["closeReason"].as_str())?;
-                        return Ok(true);
+    while let Some(event) = events.try_next().await? {
+        match &event.name[..] {
+            "data" => pending.push(event.data),
+            "control" => {
+                let control: Value = serde_json::from_slice(&event.data)
+                    .map_err(|_| Failure::invalid_response("the server sent a control event that is not JSON"))?;
+                for data in pending.drain(..) {
+                    if is_base64 {
+                        printer.print(&base64(&data)?)?;
+                    } else {
+                        printer.print_body(json, &data)?;
                     }
                 }
-                _ => {}
+                printer.flush()?;
+                if let Some(next) = control["streamNextOffset"].as_str() {
+                    next.clone_into(&mut position.offset);
+                }
+                if control["streamClosed"] == true {
+                    printer.check_close(control["closeReason"].as_str())?;
+                    return Ok(true);
+                }
             }
+            _ => {}
         }
     }
     Ok(false)

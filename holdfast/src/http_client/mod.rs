@@ -2,11 +2,10 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `exchange`, `proxy` | one request on one connection; the choice of a proxy |
+//! | `proxy` | the choice of a proxy |
 //! | `redirect`, `verifier` | redirects and certificate verification, shared with the commands |
 
 mod error;
-mod exchange;
 #[cfg(test)]
 pub(crate) mod mock;
 mod proxy;
@@ -20,20 +19,28 @@ use std::time::Duration;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, header};
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper_util::client::proxy::matcher::Intercept;
 use net::rt::{self, Mutex};
 use percent_encoding::percent_decode_str;
 use rustls::ClientConfig;
 
+use error::BoxError;
 pub(crate) use error::{RequestError, root_cause, tls_error};
 pub(crate) use node_transfer::client::headers;
-pub(crate) use node_transfer::client::target::{host_and_port, origin, parse_url};
+pub(crate) use node_transfer::client::target::{origin, parse_url};
 pub(crate) use proxy::Proxies;
 
 /// The `User-Agent` of all requests.
-pub(crate) const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
+const USER_AGENT: HeaderValue = HeaderValue::from_static(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
 
 /// How long a request may take. Each redirect has its own time, since it needs another name lookup and connection.
 const TIMEOUT: Duration = Duration::from_secs(15);
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The largest response body, after decompression.
+const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The request headers that follow a redirect to another origin. Any other may hold a credential.
 const PUBLIC_HEADERS: [header::HeaderName; 4] = [
@@ -42,6 +49,16 @@ const PUBLIC_HEADERS: [header::HeaderName; 4] = [
     header::CONTENT_ENCODING,
     header::CONTENT_TYPE,
 ];
+
+/// What all clients share. Their callers follow redirects, because the library would let one leave TLS.
+pub(crate) fn builder(tls: ClientConfig) -> reqwest::ClientBuilder {
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .user_agent(USER_AGENT)
+        .connect_timeout(CONNECT_TIMEOUT)
+}
 
 /// Sends requests with small responses, each on a new connection.
 pub(crate) struct Client {
@@ -89,25 +106,19 @@ impl Client {
         Err(RequestError::TooManyRedirects)
     }
 
-    async fn send_once(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, RequestError> {
-        let headers = request.headers_mut();
-        headers.insert(header::USER_AGENT, USER_AGENT);
-        headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
-        headers.entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+    async fn send_once(&self, request: Request<Bytes>) -> Result<Response<Bytes>, RequestError> {
         let url = request.uri().clone();
         let proxy = self.proxies.of(&url);
         let uses_tls = redirect::is_https(&url) || proxy.as_ref().is_some_and(|proxy| redirect::is_https(proxy.uri()));
         let tls = self.tls(uses_tls).await?;
-        exchange::exchange(request, proxy.as_ref(), &tls)
-            .await
-            .map_err(|error| {
-                *self.tls.acquire() = None;
-                RequestError::Transport {
-                    server: origin(&url),
-                    proxy: proxy.as_ref().map(|proxy| origin(proxy.uri())),
-                    error,
-                }
-            })
+        exchange(request, proxy.as_ref(), tls).await.map_err(|error| {
+            *self.tls.acquire() = None;
+            RequestError::Transport {
+                server: origin(&url),
+                proxy: proxy.as_ref().map(|proxy| origin(proxy.uri())),
+                error,
+            }
+        })
     }
 
     async fn tls(&self, is_used: bool) -> Result<ClientConfig, RequestError> {
@@ -123,6 +134,32 @@ impl Client {
         let config = builder.with_no_client_auth();
         *self.tls.acquire() = Some(config.clone());
         Ok(config)
+    }
+}
+
+async fn exchange(
+    request: Request<Bytes>,
+    proxy: Option<&Intercept>,
+    tls: ClientConfig,
+) -> Result<Response<Bytes>, BoxError> {
+    let mut client = builder(tls)
+        .http1_title_case_headers()
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true);
+    if let Some(intercept) = proxy {
+        let proxy = reqwest::Proxy::all(intercept.uri().to_string())?;
+        let credentials = intercept.basic_auth().cloned();
+        client = client.proxy(credentials.into_iter().fold(proxy, reqwest::Proxy::custom_http_auth));
+    }
+    let response = client.build()?.execute(request.try_into()?).await?;
+    let (head, body) = Response::from(response).into_parts();
+    match Limited::new(body, BODY_BYTES_MAX).collect().await {
+        Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+        Err(error) if error.is::<LengthLimitError>() => {
+            Err(format!("the response exceeds {} MiB", BODY_BYTES_MAX >> 20).into())
+        }
+        Err(error) => Err(error),
     }
 }
 

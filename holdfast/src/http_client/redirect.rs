@@ -70,7 +70,7 @@ fn port(url: &Uri) -> u16 {
 }
 
 /// Path and query, as in a request line.
-pub(super) fn origin_form(url: &Uri) -> String {
+fn origin_form(url: &Uri) -> String {
     match url.query() {
         Some(query) => format!("{}?{query}", url.path()),
         None => url.path().to_owned(),

@@ -7,7 +7,6 @@ use net::rt::{TcpListener, TcpStream};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 use super::{
-    exchange::BODY_BYTES_MAX,
     mock::{Identity, MockServer, response},
     *,
 };
@@ -35,13 +34,12 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 #[test]
 fn every_framing_and_coding_is_read_within_the_size_limit() {
+    const GZIP: &str = "200 OK\nContent-Encoding: gzip";
     let too_large = vec![b' '; BODY_BYTES_MAX + 1];
     let table = [
         (response("200 OK\nContent-Type: text/html", "keys"), Ok("keys")),
-        (response("200 OK\nContent-Encoding: gzip", gzip(b"keys")), Ok("keys")),
-        (response("200 OK", gzip(b"keys")), Ok("keys")),
+        (response(GZIP, gzip(b"keys")), Ok("keys")),
         (response("200 OK\nX-Odd : a\n folded", "keys"), Ok("keys")),
-        (b"HTTP/1.0 200 OK\r\n\r\nkeys".to_vec(), Ok("keys")),
         (
             b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nke\r\n2\r\nys\r\n0\r\n\r\n".to_vec(),
             Ok("keys"),
@@ -50,9 +48,9 @@ fn every_framing_and_coding_is_read_within_the_size_limit() {
             b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nkeys".to_vec(),
             Err("https://127.0.0.1"),
         ),
-        (response("200 OK", &gzip(b"keys")[..12]), Err("corrupt")),
+        (response(GZIP, &gzip(b"keys")[..12]), Err("https://127.0.0.1")),
         (response("200 OK", &too_large), Err("exceeds 1 MiB")),
-        (response("200 OK", gzip(&too_large)), Err("exceeds 1 MiB")),
+        (response(GZIP, gzip(&too_large)), Err("exceeds 1 MiB")),
         (
             response("302 Found\nLocation: /again", ""),
             Err("more than 10 redirects"),

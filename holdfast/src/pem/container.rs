@@ -1,6 +1,6 @@
 //! Splits a file into its DER objects: PEM in the encodings and layouts that editors and tools produce, or one binary object.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use x509_parser::asn1_rs::{Any, FromDer};
 
 use super::error::Defect;
 use crate::text_file;
@@ -19,19 +19,22 @@ pub(super) enum Container<'a> {
 /// The text between `-----BEGIN label-----` and its end.
 pub(super) struct Block {
     pub(super) label: String,
-    /// Whether it has the header of OpenSSL's traditional encryption.
-    pub(super) is_encrypted: bool,
-    is_complete: bool,
-    base64: String,
+    text: String,
 }
 
 impl Block {
+    /// Whether it has the header of OpenSSL's traditional encryption.
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.text.contains("Proc-Type: 4,ENCRYPTED")
+    }
+
     pub(super) fn decode(&self) -> Result<Vec<u8>, Defect> {
         let label = self.label.clone();
-        if !self.is_complete {
-            return Err(Defect::Truncated { label });
+        match pem::parse(&self.text) {
+            Ok(block) => Ok(block.into_contents()),
+            Err(pem::PemError::InvalidData(_)) => Err(Defect::Base64 { label }),
+            Err(_) => Err(Defect::Truncated { label }),
         }
-        STANDARD.decode(&self.base64).map_err(|_| Defect::Base64 { label })
     }
 }
 
@@ -62,46 +65,29 @@ pub(super) fn open(file: &[u8]) -> Result<Container<'_>, Defect> {
     }
 }
 
+/// The library finds markers anywhere in a line, so it would trust a certificate that is commented out.
 fn blocks(text: &str) -> Vec<Block> {
     // `cat` leaves byte order marks inside the file, and joins the markers of files without a final newline.
     let text = text.replace("----------BEGIN ", "-----\n-----BEGIN ");
-    let mut blocks: Vec<Block> = Vec::new();
-    for line in text.split(['\n', '\r', '\u{feff}']).map(str::trim) {
-        let marker = |prefix| line.strip_prefix(prefix)?.strip_suffix("-----");
-        let is_label = |label: &&str| label.len() <= 40 && label.chars().all(|c| c.is_ascii_graphic() || c == ' ');
-        if let Some(label) = marker("-----BEGIN ").filter(is_label) {
-            blocks.push(Block {
-                label: label.to_owned(),
-                is_encrypted: false,
-                is_complete: false,
-                base64: String::new(),
-            });
-        } else if let Some(block) = blocks.last_mut().filter(|block| !block.is_complete) {
-            if marker("-----END ") == Some(&block.label) {
-                block.is_complete = true;
-            } else if line.contains(':') {
-                block.is_encrypted |= line.starts_with("Proc-Type") && line.contains("ENCRYPTED");
-            } else {
-                block.base64.extend(line.split_whitespace());
-            }
-        }
-    }
-    blocks
+    let lines = text.split(['\n', '\r', '\u{feff}']).map(str::trim);
+    let text: String = lines
+        .filter(|line| !line.is_empty())
+        .flat_map(|line| ["\n", line])
+        .collect();
+    let block = |rest: &str| {
+        let label = rest.lines().next()?.strip_suffix("-----")?.to_owned();
+        // Errors quote the label, which must not be a part of a key.
+        let is_label = label.len() <= 40 && label.chars().all(|c| c.is_ascii_graphic() || c == ' ');
+        let text = format!("-----BEGIN {rest}");
+        is_label.then_some(Block { label, text })
+    };
+    text.split("\n-----BEGIN ").skip(1).filter_map(block).collect()
 }
 
 /// The tag and content of the first DER element, and the bytes after it.
 pub(super) fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let [tag, first, rest @ ..] = der else { return None };
-    let (length, rest) = match *first {
-        0..=0x7f => (usize::from(*first), rest),
-        0x81..=0x83 => {
-            let (digits, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
-            (digits.iter().fold(0, |sum, digit| sum << 8 | usize::from(*digit)), rest)
-        }
-        _ => return None,
-    };
-    let (content, rest) = rest.split_at_checked(length)?;
-    Some((*tag, content, rest))
+    let (rest, element) = Any::from_der(der).ok()?;
+    Some((der[0], element.data, rest))
 }
 
 pub(super) fn contains(bytes: &[u8], part: &[u8]) -> bool {

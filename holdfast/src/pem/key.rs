@@ -34,11 +34,11 @@ pub(crate) fn private_key(file: &[u8]) -> Result<PrivateKeyDer<'static>, Defect>
     };
     let keys = || blocks.iter().filter(|block| block.label.ends_with("PRIVATE KEY"));
     let is_plain = |label: &str| ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"].contains(&label);
-    if let Some(block) = keys().find(|block| is_plain(&block.label) && !block.is_encrypted) {
+    if let Some(block) = keys().find(|block| is_plain(&block.label) && !block.is_encrypted()) {
         return from_der(block.decode()?);
     }
     Err(match keys().next() {
-        Some(block) if block.is_encrypted || block.label == "ENCRYPTED PRIVATE KEY" => Defect::Encrypted,
+        Some(block) if block.is_encrypted() || block.label == "ENCRYPTED PRIVATE KEY" => Defect::Encrypted,
         Some(block) => Defect::KeyLabel {
             label: block.label.clone(),
         },

@@ -64,7 +64,6 @@ pub(super) fn check_in(history: &History, context: &Context) -> Verdict {
             _ if event.invoked.ns <= recovery_ns + GRACE_NS => Some(Exemption::RecoveryGrace),
             Ending::Unknown(_) if is_aborted_read(event, history) => Some(Exemption::AbortedRead),
             Ending::Unknown(_) if awaits_predecessor(event, history, context) => Some(Exemption::MissingPredecessor),
-            Ending::Refused(Refusal::Unavailable { code }) => exemption_of_code(code),
             Ending::Done(_) if may_have_lost_its_data(event, history) => Some(Exemption::AbortedRead),
             _ => None,
         };
@@ -87,11 +86,6 @@ fn failure(event: &Event) -> Option<&str> {
         Ending::Done(Answer::Read(Seen { broke_off, .. })) => broke_off.as_deref(),
         _ => None,
     }
-}
-
-/// The exemption for an error code that a healthy server may return.
-pub(super) fn exemption_of_code(code: &str) -> Option<Exemption> {
-    (code == "upgrade_unfinished").then_some(Exemption::UpgradeUnfinished)
 }
 
 /// Whether a rejection is the documented response to a concurrent request of the history: a deletion of a bucket, which

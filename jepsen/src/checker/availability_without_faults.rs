@@ -1,6 +1,6 @@
 //! Before the first fault, no request times out or fails with a server error.
 
-use super::availability_after_recovery::{exemption_of_code, has_lost_a_race, is_aborted_read};
+use super::availability_after_recovery::{has_lost_a_race, is_aborted_read};
 use crate::context::Context;
 use crate::exemption::Exemption;
 use crate::history::{Ending, Event, History, Refusal, node_name};
@@ -41,7 +41,7 @@ pub(super) fn failure<'a>(event: &'a Event, history: &History, context: &Context
         // These are responses. `producer-idempotence` checks that one of the duplicate's records is stored.
         _ if event.ending.is_ambiguous_duplicate() || has_lost_a_race(event, history) => return None,
         Ending::Unknown(why) => (why, is_aborted_read(event, history).then_some(Exemption::AbortedRead)),
-        Ending::Refused(Refusal::Unavailable { code }) => (code, exemption_of_code(code)),
+        Ending::Refused(Refusal::Unavailable { code }) => return Some(code),
         Ending::Refused(Refusal::NotSent) => return Some("the request could not be sent"),
         _ => return None,
     };

@@ -8,7 +8,7 @@ use http::{Request, Response, StatusCode};
 
 use super::events::{Event, Events};
 use super::{Client, malformed, not_done, text, unanswered};
-use crate::history::extensions::{Details, Support};
+use crate::history::extensions::Details;
 use crate::history::{Action, Answer, BucketOp, Ending, Op, OwnCall, OwnReply};
 use crate::transport::{Piece, Pieces};
 
@@ -73,7 +73,7 @@ impl Client {
 
     fn own_done(&self, call: &OwnCall, mut reply: OwnReply) -> Ending {
         reply.details.epoch_ms = self.transport.epoch_ms();
-        if call.options.support == Support::Irrelevant {
+        if !call.options.is_extended {
             reply.details = Details::default();
         }
         Ending::Done(Answer::Own(Box::new(reply)))

@@ -14,7 +14,8 @@ pub(crate) const SNAPSHOT: &str = "snapshot";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Options {
-    pub(crate) support: Support,
+    /// Whether the server has Holdfast's extensions, so that the [`Details`] of its response are recorded.
+    pub(crate) is_extended: bool,
     /// Replaces the action, which then only says whether the request reads or writes.
     pub(crate) operation: Option<Operation>,
     pub(crate) tail: Option<u64>,
@@ -57,18 +58,6 @@ pub(crate) struct Options {
     /// `Stream-Snapshot-Lost: true`.
     pub(crate) snapshot_lost: bool,
     pub(crate) malformed: Option<Malformed>,
-}
-
-/// Whether the node supports the options. An earlier version ignores them, and sends no `Stream-Incarnation`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Support {
-    /// The response's [`Details`] are not recorded.
-    #[default]
-    Irrelevant,
-    /// The node has not sent a token yet.
-    Unknown,
-    /// It has.
-    Confirmed,
 }
 
 /// A request that is no [`Action`].

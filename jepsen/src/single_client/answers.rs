@@ -186,9 +186,7 @@ impl Stream {
 
     /// PATCH. The new limits apply at once.
     fn patch(&mut self, age_s: Limit<u32>, bytes: Limit<u64>, exchange: Exchange<'_>) -> Expected {
-        let Exchange {
-            name, known, moment, ..
-        } = exchange;
+        let moment = exchange.moment;
         if self.forbids(exchange) {
             return precondition_failed(self);
         }
@@ -196,7 +194,7 @@ impl Stream {
             age_s: age_s.applied_to(self.keeps.age_s),
             bytes: bytes.applied_to(self.keeps.bytes),
         };
-        self.set_retention(keeps, |at| known.has_history(name, at.began_ns), moment);
+        self.set_retention(keeps, moment);
         let objection = exchange.reply.and_then(|reply| {
             self.may_have_forgotten(reply.earliest, moment);
             first([(reply.keeps != keeps, Mismatch::Retention(keeps))])

@@ -9,7 +9,7 @@ use super::expected::{Expected, first};
 use super::stream::Stream;
 use super::{Exchange, Mismatch, World, source};
 use crate::history::Action;
-use crate::history::extensions::{Operation, Support};
+use crate::history::extensions::Operation;
 use crate::history::{OwnCall, OwnReply};
 
 pub(super) const MISMATCH: &str = "incarnation_mismatch";
@@ -101,20 +101,8 @@ impl World {
     }
 }
 
-/// Whether a response about an existing stream must have its token: if it succeeds or has an offset, or rejects another token. A forwarded
-/// write has none until its node knows that the upgrade is finished.
-fn requires_token(
-    reply: &OwnReply,
-    Exchange {
-        name,
-        call,
-        known,
-        moment,
-        ..
-    }: Exchange<'_>,
-) -> bool {
-    let is_upgraded = moment.is_stable && known.has_history(name, moment.span.began_ns);
+/// Whether a response about an existing stream must have its token: if it succeeds or has an offset, or rejects another token.
+fn requires_token(reply: &OwnReply, Exchange { call, .. }: Exchange<'_>) -> bool {
     let has_offset = !reply.details.qualifiers.is_empty();
-    call.options.support == Support::Confirmed
-        && (reply.code == MISMATCH || (reply.status < 400 || has_offset) && (!call.writes() || is_upgraded))
+    call.options.is_extended && (reply.code == MISMATCH || reply.status < 400 || has_offset)
 }

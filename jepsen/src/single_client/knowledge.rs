@@ -1,11 +1,10 @@
-//! What responses have revealed, in all candidate states alike: the meaning of entity tags, the tokens in use, and the end of the upgrade.
+//! What responses have revealed, in all candidate states alike: the meaning of entity tags, and the tokens in use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::Mismatch;
 use super::stream::Stream;
-use super::{Mismatch, STABLE_NS, Span};
-use crate::client::BEGINNING;
 use crate::history::Action;
 use crate::history::{OwnCall, OwnReply};
 
@@ -46,10 +45,6 @@ pub(super) struct Knowledge {
     tags: BTreeMap<Arc<str>, BTreeMap<String, Vec<Tagged>>>,
     /// Each token with its stream, oldest first.
     pub(super) tokens: Vec<(Arc<str>, u64)>,
-    /// Since when each name's group certainly records commit times, in nanoseconds of the run.
-    history_ns: BTreeMap<Arc<str>, u64>,
-    /// Since when the cluster certainly supports transient producers, and the other options of log format 10.
-    pub(super) endings_ns: Option<u64>,
 }
 
 impl Knowledge {
@@ -61,18 +56,8 @@ impl Knowledge {
             .map_or(&[], Vec::as_slice)
     }
 
-    /// Whether every node of a stable cluster has learned of log format 10 by this time.
-    pub(super) fn has_endings_everywhere(&self, at_ns: u64) -> bool {
-        self.endings_ns.is_some_and(|since_ns| since_ns + STABLE_NS <= at_ns)
-    }
-
     pub(super) fn has_token(&self, token: u64) -> bool {
         self.tokens.iter().any(|(_, known)| *known == token)
-    }
-
-    /// Whether an append to this name that begins at `at_ns` certainly gets a commit time.
-    pub(super) fn has_history(&self, name: &str, at_ns: u64) -> bool {
-        self.history_ns.get(name).is_some_and(|since_ns| *since_ns <= at_ns)
     }
 
     /// Learns from a valid response. `streams` has the stream in each candidate state.
@@ -82,7 +67,6 @@ impl Knowledge {
         call: &OwnCall,
         reply: &OwnReply,
         streams: &[&Stream],
-        span: Span,
     ) -> Result<(), Mismatch> {
         let is_adopted = |token: &u64| streams.iter().any(|stream| stream.token == Some(*token));
         if let Some(token) = reply
@@ -91,16 +75,6 @@ impl Knowledge {
             .filter(|token| is_adopted(token) && !self.has_token(*token))
         {
             self.tokens.push((name.clone(), token));
-        }
-        // `since` succeeds only once the group records commit times.
-        if let (Action::Read { from, .. }, 200) = (&call.action, reply.status)
-            && from == BEGINNING
-            && call.options.since_ms.is_some()
-        {
-            self.history_ns.entry(name.clone()).or_insert(span.ended_ns);
-        }
-        if call.options.transient && reply.status < 300 {
-            self.endings_ns.get_or_insert(span.ended_ns);
         }
         self.learn_tag(name, call, reply, streams)
     }

@@ -24,7 +24,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::exemption::Exemption;
-use crate::history::extensions::Support;
 use crate::history::{Action, Answer, Ending, Event, History, NewStream, OwnCall, OwnReply, Refusal};
 
 mod answers;
@@ -230,19 +229,9 @@ impl Worlds {
         self.known.tagged(name, etag).len() == 1
     }
 
-    /// Whether the cluster is known to support log format 10.
-    pub(crate) fn has_endings(&self) -> bool {
-        self.known.endings_ns.is_some()
-    }
-
     /// The incarnation tokens seen so far with their streams, oldest first.
     pub(crate) fn tokens(&self) -> &[(Arc<str>, u64)] {
         &self.known.tokens
-    }
-
-    /// Whether the server is known to record commit times for this name.
-    pub(crate) fn has_history(&self, name: &str) -> bool {
-        self.known.has_history(name, u64::MAX)
     }
 
     /// Processes the client's next request. Returns the exemption that its response needs, if any.
@@ -455,15 +444,8 @@ impl Worlds {
             .iter()
             .filter_map(|world| world.streams.get(name))
             .collect();
-        self.known.learn(name, call, reply, &streams, moment.span)?;
-        let is_old_version = call.options.support == Support::Unknown
-            && (reply.status, reply.details.token) == (200, None)
-            && !call.writes();
-        let exemptions = [
-            (needs_retry, Exemption::RetriedAppend),
-            (is_old_version, Exemption::UpgradeUnfinished),
-        ];
-        Ok(exemptions.into_iter().find_map(|(applies, it)| applies.then_some(it)))
+        self.known.learn(name, call, reply, &streams)?;
+        Ok(needs_retry.then_some(Exemption::RetriedAppend))
     }
 }
 

@@ -4,7 +4,7 @@ use super::expected::{Expected, differs, first};
 use super::stream::Stream;
 use super::{Exchange, Kind, Mismatch, Moment, Times};
 use crate::client::BEGINNING;
-use crate::history::extensions::{SNAPSHOT, Support};
+use crate::history::extensions::SNAPSHOT;
 use crate::history::{Live, OwnCall, OwnReply};
 
 /// The bytes of the longest character: a response has at least one.
@@ -125,7 +125,7 @@ impl Stream {
             Some(Live::Sse) if is_at_tail && self.closed && call.options.reconnects => 204,
             _ => 200,
         };
-        let has_headers = call.options.support == Support::Confirmed && status == 200;
+        let has_headers = call.options.is_extended && status == 200;
         let objection = match options.1 {
             _ if has_headers && reply.earliest.is_none() => Some(Mismatch::EarliestOffset(self.earliest)),
             _ if !(page.start..=end).contains(&page.next) => Some(Mismatch::NextOffsetOutOfRange {

@@ -39,8 +39,7 @@ impl Stream {
         self.snapshot_type = content_type.into();
         // With `http.on_snapshot`, the data before it is trimmed.
         self.may_begin_at.push(at);
-        self.records_snapshot |=
-            exchange.reply.is_some() && moment.is_stable && known.has_endings_everywhere(moment.span.began_ns);
+        self.records_snapshot |= exchange.reply.is_some();
         self.had_snapshot = true;
         self.covered = self.covered.max(at);
         self.renew(moment.span);

@@ -226,13 +226,10 @@ impl Stream {
         self.ttl_s.is_some_and(by_ttl) || self.expires_ms.is_some_and(|ms| clocks.must_show(call, ms))
     }
 
-    /// Changes the retention. `is_timed` says whether an append certainly has a commit time; others may count as made during the change.
-    pub(super) fn set_retention(&mut self, keeps: Policy, is_timed: impl Fn(Span) -> bool, change: &Moment<'_>) {
+    /// Changes the retention.
+    pub(super) fn set_retention(&mut self, keeps: Policy, change: &Moment<'_>) {
         self.may_begin_at = self.possible_beginnings(change.span.ended_ns, change.clocks);
         self.keeps = keeps;
-        for piece in self.pieces.iter_mut().filter(|piece| !is_timed(piece.at)) {
-            Arc::make_mut(piece).at.ended_ns = change.span.ended_ns;
-        }
         self.delete_overdue(change.span, change.clocks);
     }
 

@@ -17,10 +17,6 @@ fn of_the_run(unix_ms: u64, exchange: Exchange<'_>) -> Option<u64> {
 }
 
 impl Appended {
-    fn must_be_timed(&self, exchange: Exchange<'_>) -> bool {
-        exchange.known.has_history(&self.name, self.at.began_ns)
-    }
-
     /// Whether it was certainly committed after this time.
     fn is_after(&self, unix_ms: u64, exchange: Exchange<'_>) -> bool {
         let epoch_ms = exchange.reply.and_then(|reply| reply.details.epoch_ms);
@@ -32,15 +28,13 @@ impl Appended {
         })
     }
 
-    /// Whether `since` selects it; `None` if it may or may not. An untimed append counts as committed at any later time until now.
+    /// Whether `since` selects it; `None` if it may or may not.
     pub(super) fn is_at_or_after(&self, since_ms: u64, exchange: Exchange<'_>, times: &Times) -> Option<bool> {
-        let latest_ns = match times.get(&self.event) {
-            Some(Some(time_ms)) => return Some(*time_ms >= since_ms),
-            _ if self.is_after(since_ms, exchange) => return Some(true),
-            None if self.must_be_timed(exchange) => self.at.ended_ns,
-            _ => exchange.moment.span.ended_ns,
-        };
-        is_before(latest_ns, since_ms, exchange).then_some(false)
+        match times.get(&self.event) {
+            Some(time_ms) => Some(*time_ms >= Some(since_ms)),
+            None if self.is_after(since_ms, exchange) => Some(true),
+            None => is_before(self.at.ended_ns, since_ms, exchange).then_some(false),
+        }
     }
 
     /// Checks the time in an envelope, and records it.
@@ -48,7 +42,7 @@ impl Appended {
         match (times.get(&self.event), time_ms) {
             (Some(known), _) if *known == time_ms => Ok(()),
             (Some(_), _) => Err("different in an earlier response, or for another message of the append"),
-            (None, None) if self.must_be_timed(exchange) => Err("not recorded"),
+            (None, None) => Err("not recorded"),
             (None, Some(ms)) if self.is_after(ms, exchange) => Err("before the append began"),
             (None, Some(ms)) if is_before(self.at.ended_ns, ms, exchange) => Err("after the append ended"),
             (None, _) => {

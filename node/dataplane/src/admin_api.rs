@@ -88,7 +88,7 @@ pub struct ClusterReport {
     pub placement: Option<PlacementReport>,
     /// The most recent operations.
     pub operations: OperationList,
-    /// The background work of the reachable nodes. Earlier versions report none.
+    /// The background work of the reachable nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub duties: Vec<DutyReport>,
 }
@@ -225,7 +225,7 @@ pub struct NodeReport {
     pub corrupt_records: Option<u64>,
     /// Its `server.zone`.
     pub zone: Option<String>,
-    /// Its `server.role`. `None`: the server is of an earlier version.
+    /// Its `server.role`.
     pub kind: Option<Extensible<NodeRole>>,
     /// The number of groups of which it is a voter or learner.
     pub replicas: usize,
@@ -265,7 +265,7 @@ pub struct GroupReport {
     pub voters: BTreeSet<NodeId>,
     /// The nodes that are learners.
     pub learners: BTreeSet<NodeId>,
-    /// Voters and learners by member: a node that is being replaced has two. Empty from earlier versions.
+    /// Voters and learners by member: a node that is being replaced has two.
     pub members: Vec<GroupMember>,
     /// How many more of its voters may fail.
     pub tolerated_failures: usize,
@@ -537,8 +537,6 @@ pub enum ScrubState {
         /// The cause.
         error: String,
     },
-    /// The node runs a version that cannot scrub.
-    Unsupported,
     /// A state of a later version.
     #[serde(other)]
     Unknown,

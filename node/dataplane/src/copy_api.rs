@@ -29,7 +29,7 @@ pub type RevokedTokens = BTreeMap<String, String>;
 pub struct Capabilities {
     /// Identifies the cluster.
     pub cluster: u64,
-    /// Whether its log format has imports.
+    /// Whether its log format has imports, which is always so from 0.7.0 on.
     pub is_upgraded: bool,
     /// Whether the access token may import into the streams that it may append to.
     pub is_permitted: bool,

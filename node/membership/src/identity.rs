@@ -139,7 +139,7 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Whether it is that of a storage node without a zone, as all nodes of earlier versions are.
+    /// Whether it is that of a storage node without a zone.
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -203,24 +203,12 @@ pub enum Exclusion {
 }
 
 /// The formats of commands that a node knows of. The default is that of a program which does not negotiate formats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogFormats {
     /// The newest format that it reads.
     pub supported: u8,
     /// The newest format that, as far as it knows, every member of its cluster reads.
     pub agreed: u8,
-}
-
-/// The format that every program reads.
-pub const FIRST_FORMAT: u8 = 1;
-
-impl Default for LogFormats {
-    fn default() -> Self {
-        Self {
-            supported: FIRST_FORMAT,
-            agreed: FIRST_FORMAT,
-        }
-    }
 }
 
 /// What a node tells of itself in a handshake.
@@ -240,7 +228,7 @@ pub struct Hello {
     pub bootstrap_node_id: NodeId,
     /// The cluster that it belongs to, if there is one yet.
     pub bootstrap: Option<BootstrapRecord>,
-    /// The formats of commands that it knows. Sent after the rest, since older versions neither send nor read it.
+    /// The formats of commands that it knows. Sent after the rest.
     #[serde(skip)]
     pub formats: LogFormats,
 }
@@ -257,7 +245,10 @@ impl Hello {
             groups: 4,
             bootstrap_node_id: NodeId(1),
             bootstrap: None,
-            formats: LogFormats::default(),
+            formats: LogFormats {
+                supported: node_model::stream::LOG_FORMAT,
+                agreed: 0,
+            },
         }
     }
 

@@ -4,7 +4,7 @@
 //! request, answer   u8 version | u8 flags
 //! ```
 //! The answer is the receiver's own notice. Two nodes repeat the exchange while either has a notice, and a notice that
-//! is not repeated expires. Nodes of earlier versions reject the request, and count as having no notice.
+//! is not repeated expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -28,7 +28,7 @@ const STALLED: u8 = 4;
 /// Its disk was stalled or nearly full not long ago, it has corrupt records or a wrong clock, or other voters are
 /// fitter.
 const RECOVERING: u8 = 8;
-/// Its disk is nearly full. Sent together with `RECOVERING`, which earlier versions know.
+/// Its disk is nearly full. Sent together with `RECOVERING`.
 const FULL: u8 = 16;
 /// All flags.
 const ANY: u8 = u8::MAX;
@@ -120,7 +120,6 @@ impl Notices {
             let answer = peers
                 .request(node, Message::Notice, GroupId(0), self.encode(), ANSWER)
                 .await;
-            // A node that doesn't answer is unreachable, or of an earlier version.
             if let Some(flags) = answer.ok().and_then(|answer| decode(&answer).ok()) {
                 self.note(node, flags);
             }

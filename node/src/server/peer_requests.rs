@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::rt::Mutex;
-use node_coldstorage::backup::{answer_back_up, answer_backup_status};
+use node_coldstorage::backup::answer_backup_status;
 use node_controlplane::admin::answer_reach;
 use node_controlplane::operations::{Operations, answer_health};
 use node_dataplane::service::Service;
@@ -40,7 +40,6 @@ impl PeerRequests {
                 Message::ReadIndex => service.leaders.answer_read_index(group).await,
                 Message::Reach => answer_reach(&service, operations.followed().as_deref(), &payload).await,
                 Message::Health => answer_health(&operations, &payload).await,
-                Message::BackUp => answer_back_up(&service, &payload),
                 Message::BackupStatus => answer_backup_status(&service, &payload),
                 Message::Capacity => Ok(operations.answer_capacity()),
                 Message::Fitness => Ok(service.fitness.answer(&payload).await),

@@ -3,7 +3,7 @@
 //! ```text
 //! request   u8 version | postcard(Vec<(Account, Usage)>)
 //! ```
-//! The answer is empty. Nodes of earlier versions refuse the request, and know no limits.
+//! The answer is empty.
 
 use std::{sync::Arc, time::Duration};
 

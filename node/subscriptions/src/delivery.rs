@@ -5,57 +5,66 @@ use std::time::Duration;
 use net::rt::{self, Either, Instant};
 use node_dataplane::service::quotas::{Admission, NoRoom};
 use node_model::stream::{
-    Command, LOG_FORMAT_ATTEMPTS, Op, Outcome, Refusal, StreamName,
+    Command, Op, Outcome, Refusal, StreamName,
     subscription::{Action, Cause, Delivery, Lease, PoolAction, Subscription, SubscriptionId, WakeClaims, WakeView},
 };
 use node_policy::webhook::{Reply, WebhookUrl};
 
 use super::{
-    Subscriptions, disruptions::Disruptions, error::SubscriptionError, payload, response::Completion,
-    undelivered::Undelivered, wakes::CHECK_EVERY,
+    Subscriptions,
+    disruptions::Disruptions,
+    error::SubscriptionError,
+    payload,
+    response::{Completion, reported_failures},
+    undelivered::Undelivered,
+    wakes::{CHECK_EVERY, url_of},
 };
 
 /// `None` if the receiver will call back.
 type Finished = Option<Completion>;
 
 impl Subscriptions {
-    /// The caller holds a slot for a webhook. `leased` is given for the webhook of an upgraded subscription.
-    pub(super) async fn deliver(
+    /// Appends the event of a pull-wake subscription.
+    pub(super) async fn deliver_event(&self, row: &Subscription, wake: &WakeView) -> Result<(), SubscriptionError> {
+        let Delivery::PullWake { wake_stream } = &row.config.delivery else {
+            return Err(SubscriptionError::unexpected());
+        };
+        let (claims, appended) = (wake.claims, self.append_event(row, wake_stream, wake).await);
+        let action = match self.counted(row, appended) {
+            Ok(()) => Action::Delivered { claims, done: false },
+            Err(Undelivered { error, .. }) => Action::Failed {
+                claims,
+                error,
+                jitter: self.jitter(),
+            },
+        };
+        self.record(row, action).await
+    }
+
+    /// The caller holds a slot for it.
+    pub(super) async fn deliver_webhook(
         &self,
         row: &Subscription,
         wake: &WakeView,
-        leased: Option<(&Lease, &Disruptions)>,
+        lease: &Lease,
+        disruptions: &Disruptions,
     ) -> Result<(), SubscriptionError> {
-        let leased = leased.filter(|_| self.has_endings());
-        let is_disrupted = || async move {
-            match leased {
-                Some((lease, disruptions)) => Box::pin(self.is_disrupted(row, lease, disruptions)).await,
-                None => false,
-            }
-        };
-        let delivered = match &row.config.delivery {
-            Delivery::PullWake { wake_stream } => self.append_event(row, wake_stream, wake).await.map(|()| None),
-            Delivery::Webhook { url } => {
-                match rt::race(Box::pin(self.post(row, url, wake)), self.expiry(&row.id, wake.claims)).await {
-                    Either::Left(delivered) => delivered,
-                    Either::Right(expired) => match expired? {
-                        None => return Ok(()),
-                        Some(lease) if leased.is_some() => {
-                            self.counters.count_delivery(&row.config.delivery, false);
-                            return self.lapse(&lease, is_disrupted().await).await.map(drop);
-                        }
-                        Some(_) => Err(Undelivered::of_handler("no response before the lease expired")),
-                    },
-                }
-            }
-        };
-        self.counters.count_delivery(&row.config.delivery, delivered.is_ok());
-        if let Err(Undelivered { error, .. }) = &delivered {
-            tracing::debug!(subscription = %row.id, error, "failed to deliver a wake; will retry");
-        }
         let claims = wake.claims;
-        let is_pooled = row.pool.is_some() && row.config.is_webhook();
-        let action = match delivered {
+        let is_disrupted = || Box::pin(self.is_disrupted(row, lease, disruptions));
+        let posted = match rt::race(
+            Box::pin(self.post(row, url_of(row), wake)),
+            self.expiry(&row.id, claims),
+        )
+        .await
+        {
+            Either::Left(posted) => posted,
+            Either::Right(expired) => {
+                let Some(expired) = expired? else { return Ok(()) };
+                self.counters.count_delivery(&row.config.delivery, false);
+                return self.lapse(&expired, is_disrupted().await).await.map(drop);
+            }
+        };
+        let action = match self.counted(row, posted) {
             Ok(Some(Completion {
                 acks: Some(acks),
                 failures,
@@ -67,20 +76,26 @@ impl Subscriptions {
                 claims,
                 done: finished.is_some(),
             },
-            Err(Undelivered { error, cause }) if is_pooled => {
+            Err(Undelivered { error, cause }) => {
                 let cause = match cause {
                     Cause::Handler | Cause::Gateway if is_disrupted().await => Cause::Cluster,
-                    Cause::Gateway if leased.is_none() => Cause::Handler,
                     cause => cause,
                 };
                 Action::Pool(PoolAction::Rejected { claims, error, cause })
             }
-            Err(Undelivered { error, .. }) => Action::Failed {
-                claims,
-                error,
-                jitter: self.jitter(),
-            },
         };
+        self.record(row, action).await
+    }
+
+    fn counted<T>(&self, row: &Subscription, delivered: Result<T, Undelivered>) -> Result<T, Undelivered> {
+        self.counters.count_delivery(&row.config.delivery, delivered.is_ok());
+        if let Err(Undelivered { error, .. }) = &delivered {
+            tracing::debug!(subscription = %row.id, error, "failed to deliver a wake; will retry");
+        }
+        delivered
+    }
+
+    async fn record(&self, row: &Subscription, action: Action) -> Result<(), SubscriptionError> {
         match self.router.act(&row.id, action, self.step_deadline()).await {
             // A refusal means that the wake has ended meanwhile.
             Ok(_) | Err(SubscriptionError::Refused(_)) => Ok(()),
@@ -121,18 +136,14 @@ impl Subscriptions {
         let url = url.parse::<WebhookUrl>().map_err(Undelivered::unsent)?;
         let tokens = self.router.identify(&wake.streams).await;
         let (base_url, attempts) = (self.base_url(row), self.attempt_info(row, wake));
-        let capabilities = payload::Capabilities {
-            response_acks: row.pool.is_some(),
-            provisional_results: row.pool.is_some() && self.membership.log_format() >= LOG_FORMAT_ATTEMPTS,
-        };
-        let body = payload::webhook(&row.id, &base_url, wake, tokens.clone(), attempts, capabilities);
+        let body = payload::webhook(&row.id, &base_url, wake, tokens.clone(), attempts);
         let signature = self.keys.sign(&body, self.step_deadline()).await;
         let signature = signature.map_err(Undelivered::unsent)?;
         match self.sender.post(&url, &signature, body, wake.claims.generation).await {
             Ok(Reply::Accepted) => Ok(None),
             Ok(Reply::Done) => Ok(Some(Completion::default())),
             Ok(Reply::DoneExcept { failed, acks }) => {
-                let failures = self.reported_failures(row, wake, failed)?;
+                let failures = reported_failures(wake, failed)?;
                 let acks = Box::pin(self.reported_acks(row, wake, &tokens, &failures, acks)).await?;
                 Ok(Some(Completion { acks, failures }))
             }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use node_dataplane::service::{ReadError, WriteError, log_format::UpgradeUnfinished};
+use node_dataplane::service::{ReadError, WriteError};
 use node_model::stream::subscription::{BadRequest, SubscriptionRefusal};
 use node_policy::webhook::UrlRejected;
 
@@ -24,18 +24,12 @@ pub enum SubscriptionError {
         "the quota of {limit} {key} is full; nothing was changed: delete some, or raise `{key}` in the access rules"
     )]
     QuotaFull { key: &'static str, limit: u64 },
-    #[error("not all nodes support worker pools")]
-    PoolsUnsupported,
-    #[error("not all nodes support {features}")]
-    Unsupported { features: &'static str, log_format: u8 },
     #[error("the token is not a wake token of this subscription")]
     TokenInvalid,
     #[error("after is not a cursor of this subscription; start again at the first page")]
     CursorInvalid,
     #[error(transparent)]
     UrlRejected(#[from] UrlRejected),
-    #[error(transparent)]
-    UpgradeUnfinished(#[from] UpgradeUnfinished),
     #[error(transparent)]
     Keys(#[from] KeysError),
     #[error(transparent)]

@@ -59,7 +59,6 @@ impl Subscriptions {
         after: Option<PageCursor>,
         deadline: Instant,
     ) -> Result<Description, SubscriptionError> {
-        self.require_upgrade().await?;
         let first = self.router.subscription(id, deadline).await?;
         let incarnation = first.incarnation;
         let open = |cursor: PageCursor| cursor.open(&first.secret).ok_or(SubscriptionError::CursorInvalid);
@@ -118,7 +117,6 @@ impl Subscriptions {
         limit: usize,
         deadline: Instant,
     ) -> Result<Listed, SubscriptionError> {
-        self.require_upgrade().await?;
         let mut views = Vec::new();
         let mut unavailable = Vec::new();
         // Half of the remaining time is kept for the groups that are available.

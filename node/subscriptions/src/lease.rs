@@ -8,11 +8,10 @@ use std::time::Duration;
 use net::rt::{self, Instant};
 use node_dataplane::expect_outcome;
 use node_model::stream::{
-    LOG_FORMAT_ATTEMPTS, StreamName,
+    StreamName,
     subscription::{
-        Ack, Action, BadRequest, Claimant, Confirmation, ControlAction, Operation, PoolAction, StreamFailure,
-        Subscription, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId,
-        WakeView,
+        Ack, Action, BadRequest, Claimant, Confirmation, ControlAction, PoolAction, StreamFailure, Subscription,
+        SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, WORKER_BYTES_MAX, WakeClaims, WakeId, WakeView,
     },
 };
 
@@ -36,13 +35,9 @@ pub struct Claimed {
 }
 
 impl Claimed {
-    /// Makes the wake token valid only as long as this credential is. Nodes before log format 9 would reject such a token.
-    pub fn bind(&mut self, mut claimant: Claimant) {
-        let has_endings = self.wake.streams.iter().any(|entry| entry.details.is_some());
-        claimant.client.take_if(|_| !has_endings);
-        if self.row.pool.is_some() {
-            self.wake.token = claimant.bind(&self.wake.token, &self.row.secret);
-        }
+    /// Makes the wake token valid only as long as this credential is.
+    pub fn bind(&mut self, claimant: Claimant) {
+        self.wake.token = claimant.bind(&self.wake.token, &self.row.secret);
     }
 }
 
@@ -66,11 +61,6 @@ impl Bearer {
             false => Err(SubscriptionRefusal::Fenced.into()),
         }
     }
-
-    /// Whether the subscription records the failures of streams. Before its upgrade it ignores them.
-    pub fn takes_failures(&self) -> bool {
-        self.row.pool.is_some()
-    }
 }
 
 impl Subscriptions {
@@ -88,8 +78,6 @@ impl Subscriptions {
         if worker.is_empty() || worker.len() > WORKER_BYTES_MAX {
             return Err(BadRequest::Worker.into());
         }
-        self.require_upgrade().await?;
-        let claim_id = claim_id.filter(|_| self.has_storage_format());
         let claim = claim_id.map(|claim_id| WakeId::of_claim(&worker, claim_id));
         loop {
             match Box::pin(self.claim_now(id, &worker, claim, deadline)).await {
@@ -212,17 +200,12 @@ impl Subscriptions {
         token: &str,
         deadline: Instant,
     ) -> Result<Bearer, SubscriptionError> {
-        self.require_upgrade().await?;
         let row = self.router.subscription(id, deadline).await?;
         let (claims, claimant) = Claimant::verify(token, &row.secret).ok_or(SubscriptionError::TokenInvalid)?;
-        let is_in_flight = match row.pool {
-            Some(_) => {
-                self.router
-                    .read_detail(id, InFlight(claims), Freshness::Monotonic, deadline)
-                    .await?
-            }
-            None => row.claims() == Some(claims),
-        };
+        let in_flight = self
+            .router
+            .read_detail(id, InFlight(claims), Freshness::Monotonic, deadline);
+        let is_in_flight = in_flight.await?;
         Ok(Bearer {
             row,
             claimant,
@@ -277,16 +260,11 @@ impl Subscriptions {
         deadline: Instant,
     ) -> Result<bool, SubscriptionError> {
         let claims = bearer.claims;
-        if failures.iter().flatten().any(|failure| failure.disposition.is_some()) {
-            self.require_endings("park and interrupted").await?;
-        }
         let action = match failures {
             Some(failures) if is_release && bearer.row.triggers().closes => {
                 Action::Control(ControlAction::Release { claims, failures })
             }
-            Some(failures) if !failures.is_empty() && bearer.takes_failures() => {
-                Action::Pool(PoolAction::Finish { claims, acks, failures })
-            }
+            Some(failures) if !failures.is_empty() => Action::Pool(PoolAction::Finish { claims, acks, failures }),
             failures => Action::Ack {
                 claims,
                 acks,
@@ -309,7 +287,6 @@ impl Subscriptions {
         confirmation: Confirmation,
         deadline: Instant,
     ) -> Result<bool, SubscriptionError> {
-        self.require("provisional results", LOG_FORMAT_ATTEMPTS).await?;
         let action = Action::Control(ControlAction::Prepare {
             claims: bearer.claims,
             acks,
@@ -324,20 +301,11 @@ impl Subscriptions {
     /// lease expires.
     pub async fn deny(&self, bearer: &Bearer, is_final: bool, deadline: Instant) {
         let (row, claims) = (&bearer.row, bearer.claims);
-        let recorded = match self.has_endings() {
-            _ if !bearer.is_in_flight => return,
-            true => {
-                self.router
-                    .act(
-                        &row.id,
-                        Action::Control(ControlAction::Deny { claims, is_final }),
-                        deadline,
-                    )
-                    .await
-            }
-            false => self.operate(row, Operation::EndWake(claims.generation), deadline).await,
-        };
-        if let Err(error) = recorded {
+        if !bearer.is_in_flight {
+            return;
+        }
+        let deny = Action::Control(ControlAction::Deny { claims, is_final });
+        if let Err(error) = self.router.act(&row.id, deny, deadline).await {
             tracing::debug!(subscription = %row.id, %error, "failed to record the denial of a worker");
         }
     }

@@ -53,18 +53,8 @@ mod watches;
 use std::sync::Arc;
 
 use net::{clock::Clock, entropy::Entropy, rt::Instant};
-use node_dataplane::service::{
-    Service,
-    leaders::Leaders,
-    log_format::{self, UpgradeUnfinished},
-    quotas::Quotas,
-    reader::Reader,
-};
-use node_membership::cluster::ClusterMembership;
-use node_model::stream::{
-    LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
-    subscription::{Subscription, SubscriptionId, WakeView},
-};
+use node_dataplane::service::{Service, leaders::Leaders, quotas::Quotas, reader::Reader};
+use node_model::stream::subscription::{Subscription, SubscriptionId, WakeView};
 use node_policy::access::Access;
 use node_policy::webhook::{Sender, Webhooks};
 
@@ -85,7 +75,6 @@ pub struct Subscriptions {
     leaders: Arc<Leaders>,
     router: Router,
     reader: Arc<Reader>,
-    membership: ClusterMembership,
     sender: Sender,
     access: Arc<Access>,
     quotas: Arc<Quotas>,
@@ -117,7 +106,6 @@ impl Subscriptions {
             counters: Counters::new(leaders.groups.count()),
             leaders: leaders.clone(),
             reader: reader.clone(),
-            membership: service.membership.clone(),
             sender: Sender::new(settings.address_policy(), settings.delivery_limits(), webhooks),
             access: service.access.clone(),
             quotas: service.quotas.clone(),
@@ -126,47 +114,6 @@ impl Subscriptions {
             lost_workers: lost_workers::LostWorkers::default(),
             entropy,
         }
-    }
-
-    /// Waits until all members can read the commands of subscriptions.
-    ///
-    /// # Errors
-    /// If some member cannot.
-    pub async fn require_upgrade(&self) -> Result<(), UpgradeUnfinished> {
-        log_format::wait_for(&self.membership, LOG_FORMAT_SUBSCRIPTIONS).await
-    }
-
-    /// Whether all members can read the commands of pools.
-    fn has_pools(&self) -> bool {
-        self.membership.log_format() >= LOG_FORMAT_POOLS
-    }
-
-    async fn require_pools(&self) -> Result<(), SubscriptionError> {
-        let upgraded = log_format::wait_for(&self.membership, LOG_FORMAT_POOLS).await;
-        upgraded.map_err(|UpgradeUnfinished| SubscriptionError::PoolsUnsupported)
-    }
-
-    /// Whether all members can read the commands of log format 10.
-    fn has_endings(&self) -> bool {
-        self.membership.log_format() >= LOG_FORMAT_ENDINGS
-    }
-
-    /// Whether all members know the commands and queries of log format 11.
-    fn has_storage_format(&self) -> bool {
-        self.membership.log_format() >= LOG_FORMAT_STORAGE
-    }
-
-    /// Waits until all members support these features of log format 10.
-    ///
-    /// # Errors
-    /// If some member does not.
-    pub async fn require_endings(&self, features: &'static str) -> Result<(), SubscriptionError> {
-        self.require(features, LOG_FORMAT_ENDINGS).await
-    }
-
-    async fn require(&self, features: &'static str, log_format: u8) -> Result<(), SubscriptionError> {
-        let upgraded = log_format::wait_for(&self.membership, log_format).await;
-        upgraded.map_err(|UpgradeUnfinished| SubscriptionError::Unsupported { features, log_format })
     }
 
     /// What a wake of this subscription tells its consumer about attempts.

@@ -8,11 +8,11 @@ use std::time::Duration;
 use net::rt::{self, Instant};
 use node_dataplane::expect_outcome;
 use node_model::stream::{
-    LOG_FORMAT_ATTEMPTS, StreamName,
+    StreamName,
     subscription::{
-        Action, Config, ControlAction, CreateSubscription, Delivery, Limit, Origin, Owner, Phase, PoolAction,
-        PoolLimits, Registration, RegistrationState, Secret, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal,
-        Target, Triggers,
+        Action, Config, ControlAction, CreateSubscription, Delivery, Limit, Origin, Owner, Phase, PoolLimits,
+        Registration, RegistrationState, Secret, SubscriptionId, SubscriptionOutcome, SubscriptionRefusal, Target,
+        Triggers,
     },
 };
 use node_policy::access::SubscriptionQuota;
@@ -74,47 +74,27 @@ impl Subscriptions {
         if let Delivery::Webhook { url } = &create.config.delivery {
             self.sender.check_url(url)?;
         }
-        self.require_upgrade().await?;
         if has_default_fork_start {
             triggers.skips_inherited = self.skips_inherited_by_default(id, deadline).await?;
-        }
-        if triggers.skips_inherited {
-            self.require("subscriptions with fork_start", LOG_FORMAT_ATTEMPTS)
-                .await?;
-        }
-        if starts_paused {
-            self.require("subscriptions with start_paused", LOG_FORMAT_ATTEMPTS)
-                .await?;
-        }
-        if triggers != Triggers::default() {
-            self.require_endings("start and wake_on_close").await?;
-        }
-        if limits != PoolLimits::default() {
-            self.require_pools().await?;
         }
         if create.config.is_webhook() {
             // The first key is created now, when a failure has no effect yet.
             self.keys.kid(deadline).await?;
         }
         let turn = self.admit_subscription(quota, id, &create.streams, deadline).await?;
-        let action = if self.has_pools() {
-            let origin = Origin {
-                is_direct: self.is_direct(&create.base_url),
-                owner,
-            };
-            match self.has_endings() {
-                _ if starts_paused => Action::Control(ControlAction::CreatePaused(create, limits, origin, triggers)),
-                true => Action::Control(ControlAction::Create {
-                    create,
-                    limits,
-                    origin,
-                    triggers,
-                }),
-                false => Action::Pool(PoolAction::Create { create, limits, origin }),
-            }
-        } else {
-            Action::Create(create)
+        let origin = Origin {
+            is_direct: self.is_direct(&create.base_url),
+            owner,
         };
+        let action = Action::Control(match starts_paused {
+            true => ControlAction::CreatePaused(create, limits, origin, triggers),
+            false => ControlAction::Create {
+                create,
+                limits,
+                origin,
+                triggers,
+            },
+        });
         let (incarnation, is_new) = loop {
             match self.router.act_once(id, action.clone(), deadline).await {
                 Ok(outcome) => {
@@ -145,9 +125,6 @@ impl Subscriptions {
         id: &SubscriptionId,
         deadline: Instant,
     ) -> Result<bool, SubscriptionError> {
-        if self.require("fork_start", LOG_FORMAT_ATTEMPTS).await.is_err() {
-            return Ok(false);
-        }
         match self.router.subscription(id, deadline).await {
             Ok(row) => Ok(row.triggers().skips_inherited),
             Err(SubscriptionError::Refused(_)) => Ok(true),
@@ -184,7 +161,6 @@ impl Subscriptions {
     /// # Errors
     /// See [`SubscriptionError`].
     pub async fn delete(&self, id: &SubscriptionId, deadline: Instant) -> Result<(), SubscriptionError> {
-        self.require_upgrade().await?;
         self.router.act_once(id, Action::Delete, deadline).await?;
         self.clean_up(id, deadline).await;
         Ok(())
@@ -201,7 +177,6 @@ impl Subscriptions {
         quota: Option<&SubscriptionQuota>,
         deadline: Instant,
     ) -> Result<(), SubscriptionError> {
-        self.require_upgrade().await?;
         let mut targets: Vec<Target> = streams.iter().cloned().map(Target::Stream).collect();
         targets.sort();
         targets.dedup();
@@ -254,7 +229,6 @@ impl Subscriptions {
         stream: StreamName,
         deadline: Instant,
     ) -> Result<(), SubscriptionError> {
-        self.require_upgrade().await?;
         self.router.act_once(id, Action::Unlink { stream }, deadline).await?;
         self.clean_up(id, deadline).await;
         Ok(())

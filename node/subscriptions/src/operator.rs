@@ -27,7 +27,6 @@ impl Subscriptions {
         after: Option<(u64, StreamName)>,
         deadline: Instant,
     ) -> Result<Status, SubscriptionError> {
-        self.require_upgrade().await?;
         self.router.read_subscription(id, StatusAfter(after), deadline).await
     }
 
@@ -36,7 +35,6 @@ impl Subscriptions {
     /// # Errors
     /// See [`SubscriptionError`].
     pub async fn changeable(&self, id: &SubscriptionId, deadline: Instant) -> Result<Subscription, SubscriptionError> {
-        self.require_pools().await?;
         self.router.subscription(id, deadline).await
     }
 
@@ -91,7 +89,6 @@ impl Subscriptions {
     /// # Errors
     /// See [`SubscriptionError`].
     pub async fn pause(&self, row: &Subscription, is_paused: bool, deadline: Instant) -> Result<(), SubscriptionError> {
-        self.require_endings("pause and resume").await?;
         let incarnation = row.incarnation;
         let pause = Action::Control(ControlAction::Pause { incarnation, is_paused });
         self.router.act_once(&row.id, pause, deadline).await.map(drop)

@@ -88,17 +88,6 @@ impl FailedStream {
     }
 }
 
-/// What the receiver of a webhook may send. Earlier versions ignore these fields, and would acknowledge too much.
-#[derive(Serialize)]
-pub(super) struct Capabilities {
-    /// Whether the response may have `acks`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) response_acks: bool,
-    /// Whether a callback may have `if_response`.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) provisional_results: bool,
-}
-
 #[derive(Serialize)]
 struct Webhook<'a> {
     subscription_id: &'a str,
@@ -108,8 +97,9 @@ struct Webhook<'a> {
     callback_url: String,
     callback_token: &'a str,
     lease_ttl_ms: u64,
-    #[serde(flatten)]
-    capabilities: Capabilities,
+    /// Tells the receiver that its response may have `acks`, and a callback `if_response`.
+    response_acks: bool,
+    provisional_results: bool,
     #[serde(flatten)]
     attempts: AttemptInfo,
 }
@@ -131,7 +121,6 @@ pub(super) fn webhook(
     wake: &WakeView,
     tokens: Vec<Option<IncarnationToken>>,
     attempts: AttemptInfo,
-    capabilities: Capabilities,
 ) -> Bytes {
     let segment = utf8_percent_encode(id.as_str(), ESCAPED);
     let body = Webhook {
@@ -142,7 +131,8 @@ pub(super) fn webhook(
         callback_url: format!("{base_url}/v1/stream/__ds/subscriptions/{segment}/callback"),
         callback_token: &wake.token,
         lease_ttl_ms: wake.lease_ttl_ms,
-        capabilities,
+        response_acks: true,
+        provisional_results: true,
         attempts,
     };
     to_json(&body).into()
@@ -210,10 +200,6 @@ mod tests {
                 fence: wake().claims.fence(0x2_1234_5678),
                 max_attempts: Some(5),
             },
-            Capabilities {
-                response_acks: true,
-                provisional_results: false,
-            },
         ))
         .unwrap();
         let expected = json!({
@@ -231,6 +217,7 @@ mod tests {
             "callback_token": "token",
             "lease_ttl_ms": 1000,
             "response_acks": true,
+            "provisional_results": true,
             "fence": "f0000000200000000000000030000000000000007",
             "max_attempts": 5,
         });

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use net::rt::Instant;
 use node_model::stream::{
-    IncarnationToken, LOG_FORMAT_ATTEMPTS, StreamName, group_of,
+    IncarnationToken, StreamName, group_of,
     subscription::{
         Action, BATCH_MAX, Close, ControlAction, LinkStep, PageCursor, SnapshotEntry, Subscription, Transfers,
     },
@@ -117,7 +117,6 @@ impl Subscriptions {
         steps: Vec<(StreamName, LinkStep)>,
         deadline: Instant,
     ) -> Result<(), SubscriptionError> {
-        self.require("copied positions", LOG_FORMAT_ATTEMPTS).await?;
         let raise = fence_epoch.saturating_sub(self.fence_epoch(row));
         if steps.is_empty() && raise == 0 {
             return Ok(());

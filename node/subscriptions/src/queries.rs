@@ -12,9 +12,9 @@ use node_model::ids::GroupId;
 use node_model::stream::{
     StreamName, group_of,
     subscription::{
-        BATCH_MAX, Change, Lease, Link, Notification, Phase, Queue, Registration, StreamTail, Subscription,
-        SubscriptionCatalog, SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeClaims, WakeId,
-        WakeStep, WakeView, Watch, WatchStep,
+        BATCH_MAX, Change, Lease, Link, Notification, Phase, Queue, Registration, Subscription, SubscriptionCatalog,
+        SubscriptionId, SubscriptionRef, SubscriptionRefusal, Target, WakeClaims, WakeId, WakeStep, WakeView, Watch,
+        WatchStep,
     },
 };
 use node_raftstore::replication::{GroupView, SubscriptionView};
@@ -36,7 +36,6 @@ pub const QUERIES: &[Handler] = &[
     Handler::of::<Verdicts>(),
     Handler::of::<Outbox>(),
     Handler::of::<Changes>(),
-    Handler::of::<Tails>(),
     Handler::of::<SubscriptionPage>(),
     Handler::of::<BucketNames>(),
 ];
@@ -154,7 +153,7 @@ pub(super) enum Prospect {
     Granted(WakeView),
 }
 
-/// [`Claimable`] for a claim that its worker may have sent before. Nodes know it since log format 11.
+/// [`Claimable`] for a claim that its worker may have sent before.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct ClaimProgress(pub(super) WakeId);
 
@@ -367,20 +366,6 @@ impl Query for Changes {
             changes.extend(change.map(|change| (stream.clone(), change)));
         }
         Ok(changes)
-    }
-}
-
-/// The present state of each of up to [`BATCH_MAX`] streams. Only nodes before log format 9 ask for it.
-#[derive(Clone, Serialize, Deserialize)]
-struct Tails(Vec<StreamName>);
-
-impl Query for Tails {
-    const NAME: &'static str = "stream-tails";
-    type Output = Vec<Option<StreamTail>>;
-
-    fn run(&self, replica: &GroupView) -> Result<Self::Output, ReadFailure> {
-        let tail = |stream| Ok(replica.row(stream)?.and_then(|row| StreamTail::of(&row)));
-        batch(&self.0)?.iter().map(tail).collect()
     }
 }
 

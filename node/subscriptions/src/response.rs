@@ -31,24 +31,13 @@ struct AckedStream {
     offset: String,
 }
 
-impl Subscriptions {
-    pub(super) fn reported_failures(
-        &self,
-        row: &Subscription,
-        wake: &WakeView,
-        failed: Value,
-    ) -> Result<Vec<StreamFailure>, Undelivered> {
-        Err(Undelivered::of_handler(match failures_in(wake, failed) {
-            Some(failures) if !self.has_endings() && failures.iter().any(|failure| failure.disposition.is_some()) => {
-                "`park` and `interrupted` are not supported until all nodes are upgraded"
-            }
-            // Without a pool, the wake can only succeed or fail as a whole.
-            Some(failures) if failures.is_empty() || row.pool.is_some() => return Ok(failures),
-            Some(_) => "the receiver reported that a stream has failed",
-            None => "`failed` in the response is invalid, or names a stream outside the wake",
-        }))
-    }
+/// [`Completion::failures`].
+pub(super) fn reported_failures(wake: &WakeView, failed: Value) -> Result<Vec<StreamFailure>, Undelivered> {
+    let invalid = "`failed` in the response is invalid, or names a stream outside the wake";
+    failures_in(wake, failed).ok_or_else(|| Undelivered::of_handler(invalid))
+}
 
+impl Subscriptions {
     /// [`Completion::acks`]. `tokens` are those that the webhook had for its streams.
     pub(super) async fn reported_acks(
         &self,
@@ -58,8 +47,8 @@ impl Subscriptions {
         failures: &[StreamFailure],
         acks: Value,
     ) -> Result<Option<Vec<Ack>>, Undelivered> {
-        // Without a pool, the webhook has not announced `response_acks`. An empty list replaces no provisional result.
-        if acks.is_null() || acks.as_array().is_some_and(Vec::is_empty) || row.pool.is_none() {
+        // An empty list replaces no provisional result.
+        if acks.is_null() || acks.as_array().is_some_and(Vec::is_empty) {
             return Ok(None);
         }
         let invalid = "`acks` in the response is invalid, or names a stream outside the wake";
@@ -73,7 +62,7 @@ impl Subscriptions {
             };
             // A callback may have gone further, or the stream may be unlinked. Either would fail the whole command.
             let link = self.read_home(&row.id, |rows, _| rows.link(&row.id, &entry.stream));
-            let link = link.map_err(|error| Undelivered::of_cluster(error, self.has_endings()))?;
+            let link = link.map_err(Undelivered::of_cluster)?;
             // The state machine ignores an offset in a deleted stream, but an undo counts the jobs before it as finished.
             let is_deleted = match &link {
                 Some(link) => link.is_missing || link.incarnation != entry.incarnation,
@@ -88,7 +77,7 @@ impl Subscriptions {
                 continue;
             }
             let is_inside = self.is_inside_message(entry, offset).await;
-            if is_inside.map_err(|error| Undelivered::of_cluster(error, self.has_endings()))? {
+            if is_inside.map_err(Undelivered::of_cluster)? {
                 return Err(Undelivered::of_handler(
                     "`acks` in the response has an offset inside a JSON message",
                 ));

@@ -267,7 +267,7 @@ impl Router {
         tokens
     }
 
-    /// [`Router::act`] for an action of log format 9.
+    /// [`Router::act`] for a [`PoolAction`].
     pub(super) async fn act_in_pool(
         &self,
         id: &SubscriptionId,

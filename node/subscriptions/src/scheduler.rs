@@ -43,14 +43,14 @@ enum Job {
 }
 
 /// The tasks that the state of a group calls for at this time.
-fn due_jobs(catalog: &SubscriptionCatalog, now_ms: u64, log_format: u8) -> impl Iterator<Item = Job> {
+fn due_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterator<Item = Job> {
     let due = catalog.timers().take_while(move |(due_ms, ..)| *due_ms <= now_ms);
     iter::empty()
         .chain((catalog.outbox_rows() > 0).then_some(Job::Drain))
         .chain(catalog.unconfirmed().next().map(|_| Job::CheckWatches))
         .chain(catalog.unsettled().cloned().map(Job::Settle))
         .chain(due.map(|(_, id, timer)| Job::Due(id.clone(), timer)))
-        .chain(catalog.outdated(log_format).cloned().map(Job::Upgrade))
+        .chain(catalog.outdated().cloned().map(Job::Upgrade))
 }
 
 /// The leases and backoffs that end after this time.
@@ -67,9 +67,9 @@ fn rewound_timer_jobs(catalog: &SubscriptionCatalog, now_ms: u64) -> impl Iterat
     rewound.map(|(_, id, timer)| Job::Frozen(id.clone(), timer))
 }
 
-/// Whether a leader has nothing to do, now or later. An outdated subscription waits for the negotiation of its log format.
+/// Whether a leader has nothing to do, now or later.
 fn is_idle(catalog: &SubscriptionCatalog) -> bool {
-    due_jobs(catalog, u64::MAX, u8::MAX).next().is_none()
+    due_jobs(catalog, u64::MAX).next().is_none()
 }
 
 /// Runs the tasks of subscriptions, until it is dropped.
@@ -94,7 +94,7 @@ impl Subscriptions {
                 disruptions.reset();
                 self.lead(group, &mut jobs, &disruptions).await;
                 // The next leader does not send a webhook again, so this node still records the responses.
-                jobs.retain(|job| self.has_endings() && matches!(job, Job::Due(_, Timer::Lease(_))));
+                jobs.retain(|job| matches!(job, Job::Due(_, Timer::Lease(_))));
             } else {
                 rt::sleep(FOLLOWER_PAUSE).await;
                 disruptions.record();
@@ -113,7 +113,6 @@ impl Subscriptions {
             let seen = view.subscription_writes();
             let now_ms = groups.now_ms(group);
             let is_frozen = now_ms > groups.wall_clock_ms().saturating_add(FROZEN_AHEAD_MS);
-            let log_format = self.membership.log_format();
             let (due, next_ms) = view.subscription_catalog(|catalog| {
                 let timers = is_frozen.then(|| timer_jobs(catalog, now_ms)).into_iter().flatten();
                 let timers = timers.chain(
@@ -122,7 +121,7 @@ impl Subscriptions {
                         .into_iter()
                         .flatten(),
                 );
-                let due = due_jobs(catalog, now_ms, log_format).chain(timers);
+                let due = due_jobs(catalog, now_ms).chain(timers);
                 let due = due.filter(|job| !jobs.is_running(job));
                 (
                     due.take(STARTS_MAX.get()).collect::<Vec<_>>(),

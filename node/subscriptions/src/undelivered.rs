@@ -20,10 +20,10 @@ impl Undelivered {
     }
 
     /// The cluster could not process the receiver's response.
-    pub(super) fn of_cluster(error: impl std::fmt::Display, has_endings: bool) -> Self {
+    pub(super) fn of_cluster(error: impl std::fmt::Display) -> Self {
         Self {
             error: format!("failed to check `acks` in the response: {error}"),
-            cause: if has_endings { Cause::Cluster } else { Cause::Handler },
+            cause: Cause::Cluster,
         }
     }
 

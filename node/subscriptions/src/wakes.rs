@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use net::rt::{self, Instant, Mutex, Quantum};
 use node_model::stream::subscription::{
-    Action, BATCH_MAX, ControlAction, Delivery, Lease, Link, Operation, PoolAction, Subscription, SubscriptionId,
+    Action, BATCH_MAX, ControlAction, Delivery, Lease, Link, PoolAction, Subscription, SubscriptionId,
     SubscriptionOutcome, WakeId, WakeStep, WakeView,
 };
 use node_policy::webhook::Slot;
@@ -69,6 +69,8 @@ impl Subscriptions {
     ) -> Result<(), SubscriptionError> {
         let has_advanced = match self.due(&id)? {
             None => false,
+            // One of an earlier release is upgraded first, by another task.
+            Some((row, _)) if row.pool.is_none() => false,
             Some((_, WakeStep::Expire)) => Box::pin(self.expire(&id, Action::Expire { jitter: self.jitter() })).await?,
             Some((row, _)) if !row.config.is_webhook() => {
                 let has_woken = Box::pin(self.wake(&row)).await?;
@@ -80,8 +82,7 @@ impl Subscriptions {
                 .wait_for_slot(&row, |now| Ok(has_leases(now) == has_leases(&row)))
                 .await?
             {
-                Some(slot) if row.pool.is_some() => Box::pin(self.issue_webhooks(&row, slot, &reserved)).await?,
-                Some(_slot) => Box::pin(self.wake(&row)).await?,
+                Some(slot) => Box::pin(self.issue_webhooks(&row, slot, &reserved)).await?,
                 None => false,
             },
         };
@@ -101,11 +102,10 @@ impl Subscriptions {
             Some((row, lease)) if lease.wake.is_expired(self.now_ms(&id)) => {
                 drop(slot);
                 let is_late = lease.wake.is_expired(self.now_ms(&id).saturating_sub(EXPIRY_LATE_MS));
-                let is_interrupted = self.has_endings()
-                    && (is_late
-                        || !lease.wake.is_delivered
-                        || self.excuses_lost_worker(&row, &lease)?
-                        || Box::pin(self.is_disrupted(&row, &lease, &disruptions)).await);
+                let is_interrupted = is_late
+                    || !lease.wake.is_delivered
+                    || self.excuses_lost_worker(&row, &lease)?
+                    || Box::pin(self.is_disrupted(&row, &lease, &disruptions)).await;
                 Box::pin(self.lapse(&lease, is_interrupted)).await?
             }
             Some((row, lease)) if !lease.wake.is_delivered && self.unsent.contains(lease.wake.id) => {
@@ -141,11 +141,7 @@ impl Subscriptions {
     async fn outwait(&self, row: &Subscription, lease: &Lease) -> Result<bool, SubscriptionError> {
         match self.expiry(&row.id, lease.claims(row.incarnation)).await? {
             None => Ok(true),
-            Some(expired) if self.has_endings() => self.lapse(&expired, true).await,
-            Some(_) => self
-                .operate(row, Operation::EndWake(lease.generation), self.step_deadline())
-                .await
-                .map(|_| true),
+            Some(expired) => self.lapse(&expired, true).await,
         }
     }
 
@@ -153,19 +149,18 @@ impl Subscriptions {
     pub(super) async fn lapse(&self, lease: &Lease, is_interrupted: bool) -> Result<bool, SubscriptionError> {
         let (generation, timer_index) = (lease.generation, lease.timer_index);
         let is_unanswered = !is_interrupted && !lease.wake.is_delivered;
-        let action = match self.has_endings() {
-            true if is_unanswered && self.has_storage_format() => Action::Control(ControlAction::TimeOut {
+        let action = match is_unanswered {
+            true => ControlAction::TimeOut {
                 generation,
                 timer_index,
-            }),
-            true => Action::Control(ControlAction::Lapse {
+            },
+            false => ControlAction::Lapse {
                 generation,
                 timer_index,
                 is_interrupted,
-            }),
-            false => Action::Pool(PoolAction::Expire { generation }),
+            },
         };
-        self.expire(&lease.id, action).await
+        self.expire(&lease.id, Action::Control(action)).await
     }
 
     /// Whether the cluster may have kept the consumer of a wake from reading or acknowledging its streams.
@@ -196,14 +191,14 @@ impl Subscriptions {
         Ok(())
     }
 
-    /// The leader's task for a subscription of an earlier log format.
+    /// The leader's task for a subscription that an earlier release has stored.
     pub(super) async fn upgrade(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
         let upgrade = match self.row(&id)? {
             Some(row) if row.pool.is_none() => Action::Pool(PoolAction::Upgrade {
                 is_direct: self.is_direct(&row.base_url),
             }),
-            Some(_) if self.has_endings() => Action::Control(ControlAction::Upgrade),
-            _ => return Ok(()),
+            Some(_) => Action::Control(ControlAction::Upgrade),
+            None => return Ok(()),
         };
         self.router.act(&id, upgrade, self.step_deadline()).await.map(drop)
     }
@@ -245,7 +240,7 @@ impl Subscriptions {
         Ok(row.and_then(|row| row.wake_step(now_ms).map(|step| (row, step))))
     }
 
-    /// [`Subscriptions::due`], unless the subscription was recreated, upgraded or given another receiver since `earlier` was read.
+    /// [`Subscriptions::due`], unless the subscription was recreated or given another receiver since `earlier` was read.
     fn still_due(&self, earlier: &Subscription) -> Result<Option<(Subscription, WakeStep)>, SubscriptionError> {
         Ok(self
             .due(&earlier.id)?
@@ -282,7 +277,7 @@ impl Subscriptions {
         }
     }
 
-    /// Issues the wake in a subscription's row unless one is in flight, and delivers it. Returns whether there was a wake.
+    /// Issues the event of a pull-wake subscription unless one is in flight, and appends it. Returns whether there was a wake.
     async fn wake(&self, earlier: &Subscription) -> Result<bool, SubscriptionError> {
         let Some((row, step)) = self.still_due(earlier)? else {
             return Ok(false);
@@ -301,16 +296,15 @@ impl Subscriptions {
         let Some(wake) = wake.filter(|wake| wake.claims.incarnation == row.incarnation) else {
             return Ok(false);
         };
-        self.deliver(&row, &wake, None).await.map(|()| true)
+        self.deliver_event(&row, &wake).await.map(|()| true)
     }
 
     async fn issue(&self, row: &Subscription) -> Result<Option<WakeView>, SubscriptionError> {
-        // The snapshot of a pull-wake is taken by its claim.
-        let candidates = self.upcoming(&row.id, usize::from(row.config.is_webhook()))?;
         let issue = Action::Issue {
             after_generation: row.generation,
             wake_id: WakeId(self.entropy.bytes()),
-            observed: self.router.observe(&candidates).await,
+            // The snapshot of a pull-wake is taken by its claim.
+            observed: Vec::new(),
         };
         match self.router.act(&row.id, issue, self.step_deadline()).await {
             Ok(SubscriptionOutcome::Wake(wake)) => Ok(Some(*wake)),
@@ -353,7 +347,6 @@ impl Subscriptions {
     /// The links that so many wakes would list now.
     fn upcoming(&self, id: &SubscriptionId, wakes: usize) -> Result<Vec<Link>, SubscriptionError> {
         let links = self.read_home(id, |rows, row| match (wakes, &row.pool) {
-            (0, _) => Ok(None),
             (2.., Some(pool)) => rows
                 .pending(&row, BATCH_MAX.min(wakes * pool.next_wake_size()))
                 .map(Some),
@@ -362,7 +355,7 @@ impl Subscriptions {
         Ok(links.unwrap_or_default())
     }
 
-    /// Delivers a wake of an upgraded subscription. It has no slot yet if an earlier task failed before sending it.
+    /// Delivers a webhook. It has no slot yet if an earlier task failed before sending it.
     async fn deliver_lease(
         &self,
         row: &Subscription,
@@ -386,7 +379,7 @@ impl Subscriptions {
             .await?
         {
             Some((lease, wake)) if self.unsent.take(lease.wake.id) => self
-                .deliver(row, &wake, Some((&lease, disruptions)))
+                .deliver_webhook(row, &wake, &lease, disruptions)
                 .await
                 .map(|()| true),
             _ => Ok(false),
@@ -405,12 +398,11 @@ fn has_leases(row: &Subscription) -> bool {
 }
 
 fn has_same_receiver(row: &Subscription, earlier: &Subscription) -> bool {
-    let is_same = row.incarnation == earlier.incarnation && row.pool.is_some() == earlier.pool.is_some();
-    is_same && row.config.delivery == earlier.config.delivery
+    row.incarnation == earlier.incarnation && row.config.delivery == earlier.config.delivery
 }
 
 /// Empty for a pull-wake subscription.
-fn url_of(row: &Subscription) -> &str {
+pub(super) fn url_of(row: &Subscription) -> &str {
     match &row.config.delivery {
         Delivery::Webhook { url } => url,
         Delivery::PullWake { .. } => "",

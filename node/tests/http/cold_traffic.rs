@@ -8,7 +8,6 @@ use net::rng::{RngSource, RngStream};
 use net::rt;
 use node::config::Config;
 use node::objects::{Store, TrafficNow};
-use node::stream::LOG_FORMAT_STORAGE;
 use node_testkit::time::until;
 use rand::RngExt;
 
@@ -148,9 +147,9 @@ fn interleaved_tokens_are_uploaded_in_a_fraction_of_their_size() {
 
 #[test]
 fn a_chat_that_was_tiered_turn_by_turn_fetches_only_its_own_bytes_and_only_once() {
-    for (log_format, ratio_max) in [(LOG_FORMAT_STORAGE - 1, 1.0), (LOG_FORMAT_STORAGE, 0.25)] {
-        let format = |config: &mut Config| config.raft.log_format = log_format.into();
-        with_fixture(format, async |fixture| {
+    with_fixture(
+        |_| {},
+        async |fixture| {
             let (mut tokens, mut chats) = (Tokens::new(), Vec::new());
             for _ in 0..12 {
                 chats.push(fixture.create(&tokens.id(), JSON).await);
@@ -169,10 +168,10 @@ fn a_chat_that_was_tiered_turn_by_turn_fetches_only_its_own_bytes_and_only_once(
                 assert_eq!(traffic(fixture).gets, turns);
             }
             let ratio = traffic(fixture).get_bytes as f64 / chat.tail() as f64;
-            println!("bytes fetched per byte returned, log format {log_format}: {ratio:.3}");
-            assert!(ratio <= ratio_max);
-        });
-    }
+            println!("bytes fetched per byte returned: {ratio:.3}");
+            assert!(ratio <= 0.25);
+        },
+    );
 }
 
 #[test]
@@ -208,39 +207,6 @@ fn a_large_stream_is_prefetched_in_few_requests_and_only_for_a_sequential_reader
             }
         },
     );
-}
-
-#[test]
-fn the_log_format_defers_compression_and_both_formats_stay_readable() {
-    let deferred = |config: &mut Config| {
-        use_bucket(config);
-        config.cold.reference = 100_000;
-        config.raft.log_format = (LOG_FORMAT_STORAGE - 1).into();
-    };
-    with_fixture(deferred, async |fixture| {
-        let (mut tokens, mut stream) = (Tokens::new(), fixture.create("log", JSON).await);
-        for compressed_objects in [0, 2] {
-            // One append is tiered, and one is an external body of three pieces.
-            for count in [100, 12_000] {
-                fixture.append(&mut stream, &tokens.take(count)).await;
-            }
-            fixture.tier().await;
-            until_backed_up(fixture).await;
-            let files = files(fixture, "").await;
-            let with = |magic: &[u8]| {
-                files
-                    .iter()
-                    .filter(|(_, file)| file.windows(5).any(|at| at == magic))
-                    .count()
-            };
-            assert_eq!((with(b"HFOB\x01"), with(b"HFOB\x02")), (2, compressed_objects));
-            assert_eq!(with(b"HFRS\x02") > 0, compressed_objects > 0);
-            fixture
-                .restart(|config| config.raft.log_format = LOG_FORMAT_STORAGE.into())
-                .await;
-            assert!(fixture.get(&stream, "offset=-1").await.body() == &stream.body(0, stream.tail()));
-        }
-    });
 }
 
 #[test]

@@ -366,21 +366,6 @@ fn a_page_needs_read_and_an_import_needs_operate_and_append() {
 }
 
 #[test]
-fn an_earlier_log_format_serves_pages_and_rejects_imports() {
-    let untimed = |config: &mut Config| config.raft.log_format = 5;
-    with_config(untimed, async |server| {
-        server.call("PUT", "chat/a", &TEXT, b"x").await;
-        let (page, ..) = page(server, "chat/a").await;
-        assert_eq!(page.appends[0].time_ms, page.stream.writer.last_write_at_ms);
-        assert!(!capabilities(server, &[]).await.is_upgraded);
-        assert_eq!(
-            code(&post(server, "chat/a", &frame(&[], &[], "")).await),
-            "upgrade_unfinished"
-        );
-    });
-}
-
-#[test]
 fn pages_of_many_tiered_streams_share_object_reads_and_other_reads_fetch_no_more() {
     with_fixture(
         |_| {},

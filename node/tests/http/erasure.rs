@@ -9,11 +9,10 @@ use node::config::{ColdBackend, Config};
 use node::ids::NodeId;
 use node::objects::frame;
 use node::server::Environment;
-use node::stream::LOG_FORMAT_STORAGE;
 use node_testkit::time::until;
 use serde_json::json;
 
-use crate::server::{Server, TEXT, environment, serve, with_environment, with_server, within};
+use crate::server::{Server, TEXT, environment, with_environment, with_server};
 
 const WORDS: usize = 12;
 const WORD_BYTES: usize = 8;
@@ -146,55 +145,6 @@ fn an_erasure_leaves_only_what_forks_inherit_and_names_them() {
             assert_eq!(stored_words(&storage).await, [0; 0], "{layout:?}");
         });
     }
-}
-
-#[test]
-fn forks_from_before_log_format_12_keep_everything_until_the_upgrade() {
-    within(async {
-        let storage = environment();
-        let held_back = |config: &mut Config| config.raft.log_format = LOG_FORMAT_STORAGE.into();
-        let before = serve(storage.clone(), held_back, async |server| {
-            write_source(server, 1).await;
-            let all = live_bytes(server).0;
-            branch(server).await;
-            delete(server, "source").await;
-            rt::sleep(Duration::from_secs(12)).await;
-            assert!(live_bytes(server).0 >= all);
-            all
-        })
-        .await;
-        let upgraded = serve(
-            storage,
-            |_| {},
-            async |server| {
-                let freed = ((WORDS - 4) * WORD_BYTES) as u64;
-                rt::sleep(Duration::from_secs(15)).await;
-                assert_eq!(live_bytes(server).0, before - freed);
-                assert_forks_are_intact(server).await;
-            },
-        );
-        upgraded.await;
-    });
-}
-
-/// A node of an earlier version keeps all chunks of a source, so the objects that they refer to must stay.
-#[test]
-fn before_log_format_12_a_source_frees_nothing_and_an_erasure_reports_it() {
-    let held_back = |config: &mut Config| config.raft.log_format = LOG_FORMAT_STORAGE.into();
-    let storage = environment();
-    with_environment(storage.clone(), held_back, async |server| {
-        write_source(server, 2).await;
-        let all = live_bytes(server).0;
-        fork(server, "early", "source", 2).await;
-        trim(server, "source", 5).await;
-        fork(server, "late", "source", 8).await;
-        delete(server, "early").await;
-        rt::sleep(Duration::from_secs(12)).await;
-        assert!(live_bytes(server).0 >= all);
-
-        assert_eq!(erase(server).await.fork_sources.names, ["source"]);
-        assert_eq!(stored_words(&storage).await, Vec::from_iter(0..WORDS));
-    });
 }
 
 #[test]

@@ -641,26 +641,3 @@ fn cleartext_http2_is_accepted_by_prior_knowledge() {
         assert_eq!(body, bodies.concat());
     });
 }
-
-#[test]
-fn a_create_with_producer_headers_waits_for_an_upgrade_of_all_members() {
-    with_config(
-        |config| config.raft.log_format = 4,
-        async |server: &Server| {
-            let numbered = [
-                ("content-type", "text/plain"),
-                ("producer-id", "p"),
-                ("producer-epoch", "0"),
-                ("producer-seq", "0"),
-            ];
-            let refused = server.call("PUT", "s", &numbered, b"first").await;
-            assert_eq!(
-                (refused.status().as_u16(), code(&refused).as_str()),
-                (503, "upgrade_unfinished")
-            );
-            assert_eq!(server.call("HEAD", "s", &[], b"").await.status(), 404);
-            assert_eq!(server.call("PUT", "s", &numbered, b"").await.status(), 201);
-            assert_eq!(server.call("POST", "s", &numbered, b"first").await.status(), 200);
-        },
-    );
-}

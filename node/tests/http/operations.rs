@@ -6,7 +6,6 @@ use bytes::Bytes;
 use net::rt::Instant;
 use node::{
     admin_api::AdminRequest,
-    cluster::roster::AdminRequestError,
     config::Config,
     ids::{GroupId, NodeId},
     objects::MARK_PREFIX,
@@ -20,37 +19,13 @@ use crate::{
     ports::free_port,
     recovery::use_bucket,
     server::{Server, code, environment, single_node, with_server, within},
-    three_nodes::{configs, end, three, until_status},
+    three_nodes::{configs, end, until_status},
 };
 
 const TRANSFER: AdminRequest = AdminRequest::Transfer {
     group: GroupId(0),
     node: NodeId(1),
 };
-
-#[test]
-fn an_operation_that_needs_a_later_log_format_is_rejected() {
-    let table = [
-        (1, TRANSFER, "supports membership changes"),
-        (6, AdminRequest::Set { voters: 5 }, "supports replica placement"),
-    ];
-    for (log_format, order, expected) in table {
-        within(async {
-            let servers = three(|config| config.raft.log_format = log_format).await;
-            // Until the members have told their formats, or while a leader changes, there are other reasons.
-            until(expected, async || {
-                let error = servers[0].node.order(order.clone()).await.expect_err(expected);
-                error.to_string().contains(expected)
-            })
-            .await;
-            assert_eq!(
-                servers[0].node.cancel_operation().await,
-                Err(AdminRequestError::NoOpenOperation.into())
-            );
-            end(servers).await;
-        });
-    }
-}
 
 #[test]
 fn a_change_of_an_internal_stream_that_rejects_it_is_not_reported_as_done() {

@@ -7,7 +7,7 @@ use net::rt;
 use node::{
     access::{Digest, NewToken, Right},
     config::Config,
-    stream::{LOG_FORMAT_STORAGE, StreamName, group_of},
+    stream::{StreamName, group_of},
 };
 use node_testkit::cluster::{GROUPS, TestCluster, admin, stream_in};
 use node_testkit::time::until;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::{
     access::{OPERATOR, READER, WRITER, ask, ruled, rules, with_rules},
-    server::{Server, with_environment, within},
+    server::{Server, within},
 };
 
 const STREAM: &str = "/v1/stream/chat/a";
@@ -120,13 +120,6 @@ fn an_invalid_revocation_changes_nothing() {
             assert_eq!(response, (status, code.to_owned()), "{body}");
         }
         assert!(server.node.access().revoked().is_empty());
-    });
-    let earlier = |config: &mut Config| {
-        has_rules(config);
-        config.raft.log_format = (LOG_FORMAT_STORAGE - 1).into();
-    };
-    with_environment(ruled(""), earlier, async |server: &Server| {
-        assert_eq!(revoke(server, "reader").await.1["error"]["code"], "upgrade_unfinished");
     });
 }
 

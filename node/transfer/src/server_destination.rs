@@ -156,8 +156,7 @@ impl<'a> ServerDestination<'a> {
     async fn has_history(&self, info: &StreamInfo) -> Result<bool, Failure> {
         let reason = match self.remote.capabilities().await? {
             _ if info.writer.is_none() || info.identity().is_none() => SOURCE_LACKS_HISTORY,
-            None => "the destination needs Holdfast 0.5 or later, with the route /v1/copy",
-            Some(server) if !server.is_upgraded => "the destination needs log format 12: finish its upgrade",
+            None => "the destination is no Holdfast server of a supported release, or a proxy hides the route /v1/copy",
             Some(server) if !server.is_permitted => NOT_PERMITTED,
             Some(_) => return Ok(true),
         };
@@ -266,7 +265,7 @@ impl<'a> ServerDestination<'a> {
                 "another client is writing to the destination",
             ));
         }
-        // Earlier versions and other servers ignore the start offset.
+        // Other servers ignore the start offset.
         if stream.info.tail_offset != Some(info.earliest_offset) {
             if is_new {
                 delete(stream).await?;

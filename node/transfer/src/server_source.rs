@@ -85,7 +85,7 @@ impl<'a> Source for ServerSource<'a> {
                 none.insert(surveyor.survey().await?)
             }
         };
-        if self.remote.capabilities().await?.is_none() || self.remote.has_old_node.get() {
+        if self.remote.capabilities().await?.is_none() {
             let reason = format!("{SOURCE_LACKS_HISTORY}. Reading from this source also renews TTLs");
             self.transfer.report.omit(HISTORY, &reason);
         }

@@ -276,7 +276,7 @@ impl SourceStream for ServerStream<'_> {
 
     async fn open(&mut self) -> Result<Option<StreamInfo>, Failure> {
         let remote = self.remote;
-        let has_route = !remote.has_old_node.get() && target::resource(&self.url, "copy").is_ok();
+        let has_route = target::resource(&self.url, "copy").is_ok();
         let Some(server) = remote.capabilities().await?.filter(|_| has_route) else {
             return self.open_plain().await;
         };
@@ -286,12 +286,6 @@ impl SourceStream for ServerStream<'_> {
             Err(failure) if failure.status() == Some(410) => Ok(None),
             Err(failure) if is_named && matches!(failure.code(), "stream_not_found" | "bucket_not_found") => Ok(None),
             Err(failure) if !is_named && matches!(failure.status(), Some(403 | 404)) => self.open_plain().await,
-            // An earlier version lacks the route, and as a replica it cannot serve another node's read either.
-            Err(failure) if !server.is_upgraded && matches!(failure.status(), Some(400 | 404 | 503)) => {
-                let info = self.open_plain().await?;
-                remote.has_old_node.set(true);
-                Ok(info)
-            }
             Err(failure) => Err(failure),
             Ok(()) => {
                 self.info.cluster = Some(server.cluster);

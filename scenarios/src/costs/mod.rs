@@ -14,7 +14,7 @@ use http::{Request, Response};
 use jepsen::client::batch;
 use net::serve::Client;
 use node::ids::GroupId;
-use node::stream::{LOG_FORMAT_ATTEMPTS, StreamName, group_of};
+use node::stream::{StreamName, group_of};
 use rand::RngExt;
 use serde_json::{Value, json};
 use sim::actor::{Actor, Violation};
@@ -74,8 +74,7 @@ impl Actor for Costs {
         let (mut rng, nodes) = (cluster.random_stream("costs"), cluster.deployed());
         meter.prepare(nodes[0]).await?;
         meter.measure_idle().await?;
-        let has_imports = cluster.shape().config.raft.log_format >= u64::from(LOG_FORMAT_ATTEMPTS);
-        for kind in KINDS.iter().filter(|kind| kind.appends == 0 || has_imports) {
+        for kind in KINDS.iter() {
             meter.measure(kind, nodes[rng.random_range(0..nodes.len())]).await?;
         }
         Ok(())

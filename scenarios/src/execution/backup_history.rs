@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant, JoinHandle};
-use node::stream::LOG_FORMAT_STORAGE;
 use rand::RngExt;
 use sim::cluster::checks::backup_history::{
     check_backup_on_request, check_random_restore, check_restored_to, restorable_time, stop_as_planned,
@@ -22,8 +21,6 @@ impl Execution {
     pub(super) async fn begins_restorable_period(&self) -> bool {
         let shape = self.cluster.shape();
         shape.config.cold.retention().is_none()
-            || shape.begins_old
-            || shape.config.raft.log_format < LOG_FORMAT_STORAGE.into()
             || rt::timeout(CONVERGES_WITHIN, wait_for_restorable_period(&self.cluster))
                 .await
                 .is_ok()

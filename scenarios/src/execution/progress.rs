@@ -21,18 +21,15 @@ const POLL: Duration = Duration::from_secs(2);
 const ATTEMPTS: u32 = 3;
 
 impl Execution {
-    /// Records operations and upgrades. It never returns.
+    /// Records operations. It never returns.
     pub(super) async fn observe_transitions(self) {
         let mut previous_ns = 0;
         loop {
             self.cluster.sleep(LOOK).await;
             let now_ns = self.control.now_ns();
-            let (has_operation, format) = (
-                self.cluster.operator().unfinished_operation().is_some(),
-                self.cluster.log_format(),
-            );
+            let has_operation = self.cluster.operator().unfinished_operation().is_some();
             let transitions = &mut lock(&self.record).transitions;
-            transitions.observe(previous_ns..now_ns, has_operation, format);
+            transitions.observe(previous_ns..now_ns, has_operation);
             previous_ns = now_ns;
         }
     }

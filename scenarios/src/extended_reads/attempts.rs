@@ -89,10 +89,6 @@ impl Participant<'_> {
             if !created.status.is_success() {
                 break;
             }
-            // Before log format 6, the outcome of a forwarded write has no incarnation token.
-            if created.header("Stream-Incarnation").is_none() && self.client.may_meet_old_nodes() {
-                return Err(CheckError::UpgradeUnfinished(created.describe()));
-            }
             let token = &created.about(self.stream)?.token;
             let post = self.call("POST").header("Stream-Incarnation", token);
             let post = post.header("Producer-Transient", "true");

@@ -12,7 +12,6 @@ use http::{HeaderMap, Request, StatusCode, response::Parts};
 use jepsen::client::sse::{Block, Blocks};
 use jepsen::transport::{Piece, Pieces, Transport};
 use net::rng::RngStream;
-use node::stream::LOG_FORMAT_HISTORY;
 use rand::RngExt;
 use serde_json::Value;
 use sim::actor::Violation;
@@ -214,12 +213,6 @@ impl Client {
         self.now_ns() + nanos(DEADLINE)
     }
 
-    /// Whether the cluster begins without commit times, and without incarnation tokens in its log and peer messages.
-    pub(super) fn may_meet_old_nodes(&self) -> bool {
-        let shape = self.cluster.shape();
-        shape.begins_old || shape.config.raft.log_format_max() < LOG_FORMAT_HISTORY
-    }
-
     pub(super) fn one_of<T: Clone>(&mut self, all: &[T]) -> T {
         all[self.rng.random_range(0..all.len())].clone()
     }
@@ -333,9 +326,6 @@ impl Client {
             body,
         };
         match reply.status.as_u16() {
-            503 if reply.code() == "upgrade_unfinished" => {
-                Err(CheckError::UpgradeUnfinished(reply.violation(reply.describe()).because))
-            }
             408 | 429 | 500.. => reply.interrupt(reply.describe()),
             _ => Ok(reply),
         }

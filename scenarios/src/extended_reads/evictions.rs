@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use node::replication::producer_limit;
-use node::stream::{LOG_FORMAT_SEQUENCED, PRODUCERS_MAX};
+use node::stream::PRODUCERS_MAX;
 use rand::RngExt;
 
 use super::client::{Call, Client, Reply};
-use super::violation::{CheckError, CheckResult, EVICTION};
+use super::violation::{CheckResult, EVICTION};
 use crate::finding::nanos;
 
 /// The longest `http.producer_idle` that a round waits for.
@@ -46,9 +46,6 @@ impl Client {
         let idle = self.cluster.shape().config.http.producer_idle;
         if producer_limit().0 == PRODUCERS_MAX || idle > IDLE_MAX || !self.cluster.has_right_clocks() {
             return Ok(());
-        }
-        if self.cluster.log_format() < LOG_FORMAT_SEQUENCED {
-            return Err(CheckError::UpgradeUnfinished("no producer is evicted yet".into()));
         }
         let (number, epoch) = (self.observations().next_number(), self.epoch());
         let mut round = Round {

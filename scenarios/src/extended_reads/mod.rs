@@ -48,7 +48,6 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use futures_util::future::{FutureExt, LocalBoxFuture, try_join, try_join_all};
-use node::stream::LOG_FORMAT;
 use sim::actor::{Actor, Violation};
 
 use self::client::Client;
@@ -179,14 +178,13 @@ impl ExtendedReaders {
     ) -> Result<(), Violation> {
         let (mut client, mut attempts) = (self.client(property), self.context.attempts());
         loop {
-            let (reason, needs) = match check(&mut client).await {
+            let reason = match check(&mut client).await {
                 Ok(()) => return Ok(()),
                 Err(CheckError::Violation(violation)) => return Err(violation),
-                Err(CheckError::Interrupted(reason)) => (reason, Needs::SERVICE),
-                Err(CheckError::UpgradeUnfinished(reason)) => (reason, Needs::SERVICE.with_log_format(LOG_FORMAT)),
+                Err(CheckError::Interrupted(reason)) => reason,
             };
             let failure = Violation::new(property, format!("on a healthy cluster: {reason}"));
-            if !attempts.retry(needs, failure).await? {
+            if !attempts.retry(Needs::SERVICE, failure).await? {
                 return Ok(());
             }
         }

@@ -23,8 +23,6 @@ pub(super) const AT_MOST_ONCE: &str = "create-close-at-most-once";
 pub(super) enum CheckError {
     /// A fault or a concurrent write prevented it.
     Interrupted(String),
-    /// It needs a log format that the cluster does not write yet.
-    UpgradeUnfinished(String),
     Violation(Violation),
 }
 

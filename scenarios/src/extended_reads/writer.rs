@@ -135,10 +135,6 @@ impl Client {
     }
 
     fn acknowledge(&self, append: &Append, reply: &Reply) -> CheckResult {
-        // Until the upgrade is complete, the leader sends no token to a node that forwards a write.
-        if reply.header("Stream-Incarnation").is_none() && self.may_meet_old_nodes() {
-            return Ok(());
-        }
         let start = reply.offset("Stream-Next-Offset")?.checked_sub(append.len);
         let start = start.ok_or_else(|| reply.violation("the stream is shorter than the append"))?;
         let messages = Position::at(start).consume(&append.stream, &append.body, false);

@@ -24,31 +24,22 @@ const REPAIR_BACKOFF: u64 = 8000 * MS;
 pub(crate) struct Transitions {
     /// The periods in which an admin operation or a procedure was unfinished.
     operations: Vec<Range<u64>>,
-    /// The log format of the cluster in each period.
-    log_formats: Vec<(Range<u64>, u8)>,
 }
 
 impl Transitions {
     /// Adds an observation. `between` begins with the previous one.
-    pub(crate) fn observe(&mut self, between: Range<u64>, has_operation: bool, log_format: u8) {
+    pub(crate) fn observe(&mut self, between: Range<u64>, has_operation: bool) {
         match self.operations.last_mut() {
             _ if !has_operation => {}
             Some(last) if last.end == between.start => last.end = between.end,
-            _ => self.operations.push(between.clone()),
-        }
-        match self.log_formats.last_mut() {
-            Some((last, format)) if *format == log_format => last.end = between.end,
-            _ => self.log_formats.push((between, log_format)),
+            _ => self.operations.push(between),
         }
     }
 
     /// The part of the rule that concerns them. It is cheap enough to be polled.
     pub(crate) fn is_due(&self, needs: Needs, period: &Range<u64>) -> Result<(), Exemption> {
-        // Nodes learn of the end of an upgrade or an operation one by one, and leadership is rebalanced afterwards.
+        // Nodes learn of the end of an operation one by one, and leadership is rebalanced afterwards.
         let settled = period.start.saturating_sub(CLEANUP)..period.end;
-        let mut withheld = self.log_formats.iter().filter(|(_, format)| *format < needs.log_format);
-        let is_upgrading = withheld.any(|(during, _)| overlap(during, &settled));
-        unless(is_upgrading, Exemption::ActorDuringUpgrade)?;
         let is_operating = needs.no_operation && any_overlaps(&self.operations, &settled);
         unless(is_operating, Exemption::SlowOperation)
     }

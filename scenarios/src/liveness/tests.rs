@@ -1,10 +1,7 @@
 //! Three nodes and one group, in which n1 leads until a fault at 10 s.
 
 use jepsen::history::{Ending, Op, Read, Refusal, Timestamp};
-use node::stream::LOG_FORMAT;
-use sim::cluster::Exemption::{
-    ActorDuringUpgrade, RequestAcrossGroups, RequestAfterDataLoss, RequestToImpairedNode, RequestWithoutLeader,
-};
+use sim::cluster::Exemption::{RequestAcrossGroups, RequestAfterDataLoss, RequestToImpairedNode, RequestWithoutLeader};
 use sim::cluster::{Downtime, Exit, NodeState, Term};
 
 use super::timing::OBSERVATION;
@@ -86,24 +83,11 @@ fn obstacle(run: &Liveness, needs: Needs, at_ms: u64) -> Option<Exemption> {
 }
 
 #[test]
-fn a_dead_member_holds_up_an_upgrade_and_what_needs_it_but_no_other_work() {
-    let mut run = liveness(&[(10_000, "crash n3")], None);
-    run.transitions.observe(0..80_000 * MS, false, 4);
-    let copying = Needs::SERVICE.with_log_format(LOG_FORMAT);
-    assert_eq!(obstacle(&run, copying, 70_000), Some(ActorDuringUpgrade));
+fn a_dead_member_holds_up_what_needs_every_node_but_no_other_work() {
+    let run = liveness(&[(10_000, "crash n3")], None);
     assert_eq!(obstacle(&run, Needs::EVERY_NODE, 70_000), Some(RequestToImpairedNode));
     assert_eq!(obstacle(&run, Needs::SERVICE, 11_000), Some(RequestToImpairedNode));
     assert_eq!(obstacle(&run, Needs::SERVICE, 70_000), None);
-}
-
-#[test]
-fn progress_is_due_soon_after_an_upgrade_but_not_at_once() {
-    let mut run = liveness(&[], None);
-    run.transitions.observe(0..20_000 * MS, false, 4);
-    run.transitions.observe(20_000 * MS..80_000 * MS, false, LOG_FORMAT);
-    let needs = Needs::SERVICE.with_log_format(LOG_FORMAT);
-    assert_eq!(obstacle(&run, needs, 21_000), Some(ActorDuringUpgrade));
-    assert_eq!(obstacle(&run, needs, 26_000), None);
 }
 
 #[test]
@@ -117,7 +101,7 @@ fn progress_is_due_soon_after_a_restore_but_not_at_once() {
 #[test]
 fn a_drain_postpones_deadlines_but_excuses_no_request() {
     let mut run = liveness(&[(10_000, "drain-and-activate n1")], None);
-    run.transitions.observe(10_000 * MS..20_000 * MS, true, LOG_FORMAT);
+    run.transitions.observe(10_000 * MS..20_000 * MS, true);
     for (at_ms, is_postponed) in [(9000, false), (15_000, true), (21_000, true), (26_000, false)] {
         let expected = is_postponed.then_some(Exemption::SlowOperation);
         assert_eq!(obstacle(&run, Needs::SERVICE, at_ms), expected, "at {at_ms} ms");

@@ -15,8 +15,8 @@ const UP_MS: Range<u64> = 300..2500;
 
 const REPLACING_THE_BINARY_MS: Range<u64> = 10..500;
 
-/// Round after round over nodes 1 to `nodes`, each in a random order. If it `upgrades`, the first round gives each node
-/// the index that an earlier version would have left.
+/// Round after round over nodes 1 to `nodes`, each in a random order. If it `upgrades`, the first round replaces the
+/// binary of each node.
 pub(crate) fn rolling_restart(nodes: u32, mut upgrades: bool) -> Box<dyn Nemesis> {
     let first = if upgrades { ", first as an upgrade" } else { "" };
     let description = format!("rolling restart{first}; up for {UP_MS:?} ms, down for {DOWN_MS:?} ms");
@@ -26,7 +26,7 @@ pub(crate) fn rolling_restart(nodes: u32, mut upgrades: bool) -> Box<dyn Nemesis
         let mut round = Round::new();
         for node in &nodes {
             round.push((UP_MS, Fault::Stop(node.clone())));
-            round.extend(upgrades.then(|| (DOWN_MS, Fault::OldIndex(node.clone()))));
+            round.extend(upgrades.then(|| (DOWN_MS, Fault::Upgrade(node.clone()))));
             let down_ms = if upgrades { REPLACING_THE_BINARY_MS } else { DOWN_MS };
             round.push((down_ms, Fault::Restart(node.clone())));
         }
@@ -60,11 +60,8 @@ mod tests {
     }
 
     #[test]
-    fn the_first_round_of_an_upgrade_sets_indexes_back() {
+    fn the_first_round_of_an_upgrade_replaces_each_binary() {
         let words = first(5, rolling_restart(1, true));
-        assert_eq!(
-            words,
-            ["stop n1", "old-index n1", "restart n1", "stop n1", "restart n1"]
-        );
+        assert_eq!(words, ["stop n1", "upgrade n1", "restart n1", "stop n1", "restart n1"]);
     }
 }

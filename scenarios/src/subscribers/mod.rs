@@ -23,7 +23,6 @@ use jepsen::subscriptions::{self, EarlyEnd, JOB_QUEUE, Options, Subscribers};
 use jepsen::transport::Transport;
 use net::rt;
 use node::stream::subscription::SubscriptionId;
-use node::stream::{LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS};
 use sim::actor::{Actor, Violation};
 use sim::cluster::{Cluster, Exemption};
 use tokio::sync::mpsc;
@@ -112,12 +111,6 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
         if !context.has(JobAttempts) {
             return subscribers.run().await;
         }
-        while cluster.log_format() < LOG_FORMAT_STORAGE {
-            if cluster.exempt_if(state.is_stopped(), Exemption::ActorDuringUpgrade) {
-                return;
-            }
-            cluster.sleep(LEADER_POLL).await;
-        }
         subscribers.run_attempts().await;
     };
     future::select(pin!(observers), pin!(future::join(workload, single_client.run()))).await;
@@ -138,7 +131,7 @@ async fn run(context: &Context, transport: Arc<SimTransport>) {
     }
     let mut results = subscriptions::check(&history);
     // First, because the key that has signed must outlast it. The clocks decide when a rotation is complete.
-    if cluster.has_right_clocks() && cluster.log_format() >= LOG_FORMAT_SUBSCRIPTIONS {
+    if cluster.has_right_clocks() {
         results.push(check_rotation(&*transport, state).await);
     }
     let signatures = signatures.since_last_rollback(cluster);

@@ -12,7 +12,6 @@ use http::Response;
 use jepsen::transport::Transport;
 use jepsen::workload::RunState;
 use net::rng::RngStream;
-use node::stream::LOG_FORMAT_ATTEMPTS;
 use node::stream::subscription::{LINKS_PER_STREAM_MAX, WORKER_BYTES_MAX};
 use rand::RngExt;
 use serde_json::{Value, json};
@@ -82,15 +81,10 @@ impl SingleClient<'_> {
         let (mut final_rounds, mut undeleted) = (0, Vec::new());
         for number in 0.. {
             final_rounds += usize::from(self.state.is_stopped());
-            let is_old = self.cluster.log_format() < LOG_FORMAT_ATTEMPTS;
-            let exemption = Exemption::ActorDuringUpgrade;
-            if final_rounds > FINAL_ROUNDS || self.cluster.exempt_if(is_old && final_rounds > 0, exemption) {
+            if final_rounds > FINAL_ROUNDS {
                 return;
             }
             self.cluster.sleep(Duration::from_millis(200)).await;
-            if is_old {
-                continue;
-            }
             let mut round = Round {
                 client: &mut self,
                 id: format!("model-{number}"),

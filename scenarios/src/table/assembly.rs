@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use jepsen::workload::Workload;
 use net::rng::RngStream;
-use node::stream::LOG_FORMAT;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use sim::cluster::access;
@@ -36,7 +35,6 @@ pub(super) fn assemble(
     rng: &mut RngStream,
 ) -> Scenario {
     let mut terms = terms.clone();
-    terms.insert("previous-format".into(), (LOG_FORMAT - 1).to_string());
     terms.insert("rules".into(), access::rules());
     let mut scenario = configure(name, &mut parts, &terms);
     let mut ids = Vec::from_iter(1..=scenario.shape.storage_machines());

@@ -130,7 +130,7 @@ fn every_upgrade_reaches_its_last_node_within_the_fault_phase() {
     let upgrades = (0..).map(|seed| (seed, by_name("swarm", seed).unwrap()));
     for (seed, scenario) in upgrades.filter(|(_, scenario)| scenario.shape.begins_old).take(20) {
         let (nodes, faults) = (scenario.shape.nodes, scenario.planned_faults(seed));
-        let upgraded = faults.iter().filter(|(_, fault)| fault.kind() == "old-index");
+        let upgraded = faults.iter().filter(|(_, fault)| fault.kind() == "upgrade");
         assert_eq!(upgraded.count(), nodes as usize, "seed {seed}");
     }
 }

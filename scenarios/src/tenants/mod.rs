@@ -27,7 +27,6 @@ use http::{Request, Response};
 use jepsen::transport::{Transport, TransportError};
 use net::rng::RngStream;
 use node::access::Rules;
-use node::stream::LOG_FORMAT;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use sim::actor::{Actor, Violation};
@@ -191,7 +190,7 @@ impl Tenants {
     }
 
     async fn check_conclusively(&mut self, check: Check) -> Result<(), Violation> {
-        let (mut attempts, needs) = (self.context.attempts(), Needs::SERVICE.with_log_format(LOG_FORMAT));
+        let (mut attempts, needs) = (self.context.attempts(), Needs::SERVICE);
         self.choose_next_node();
         loop {
             let reason = match self.check(check).await {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode};
 use node::access::Right;
-use node::stream::LOG_FORMAT_POOLS;
 use rand::RngExt;
 use serde_json::{Value, json};
 use sim::cluster::access::USER;
@@ -133,9 +132,6 @@ impl Tenants {
 
     /// The id for the subscription of a check. Those of interrupted checks are deleted first.
     async fn new_subscription_id(&mut self) -> CheckResult<String> {
-        if self.cluster.log_format() < LOG_FORMAT_POOLS {
-            return inconclusive("the upgrade is unfinished");
-        }
         self.delete_subscriptions().await?;
         let id = self.new_name("pool");
         self.subscriptions.push(id.clone());

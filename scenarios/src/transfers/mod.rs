@@ -17,14 +17,12 @@ mod round;
 mod streams;
 mod worker;
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::{TryFutureExt, future::try_join};
 use node::access::{NewToken, Right};
-use node::stream::LOG_FORMAT;
 use sim::actor::{Actor, Violation};
 use sim::cluster::access;
 
@@ -98,10 +96,7 @@ impl Actor for Copier {
     /// Runs rounds until the run is stopped.
     async fn run(&mut self) -> Result<(), Violation> {
         let client = &self.client;
-        let is_excused = Cell::new(false);
         let overdue = async || {
-            // Some streams cannot be copied before the upgrade is complete. The other checks apply until then, too.
-            is_excused.set(client.context.excuses(Needs::SERVICE.with_log_format(LOG_FORMAT)));
             let because = format!("the last round does not end: {:?}", client.notices.borrow());
             Violation::new(COMPLETION, because)
         };
@@ -109,8 +104,7 @@ impl Actor for Copier {
         let second = Rc::new(Client::new(client.context.clone(), "second copier"));
         let rounds = try_join(run_rounds(client, &KINDS), run_rounds(&second, &[Kind::Outdated])).map_ok(drop);
         let context = &client.context;
-        let result = context.complete(Needs::SERVICE, FINISHES_WITHIN, rounds, overdue).await;
-        if is_excused.get() { Ok(()) } else { result }
+        context.complete(Needs::SERVICE, FINISHES_WITHIN, rounds, overdue).await
     }
 
     /// Unclaimed wakes would keep the cluster busy. Only now, because a rollback may bring a subscription back.

@@ -6,7 +6,6 @@ use std::rc::Rc;
 
 use futures_util::future::{join, join_all};
 use jepsen::workload::WorkloadKind;
-use node::stream::LOG_FORMAT;
 use node_transfer::{Failure, archive::MemoryArchive, backup::Moment};
 use serde_json::Value;
 use sim::actor::Violation;
@@ -66,22 +65,14 @@ pub(super) struct Round {
     pub(super) omitted: RefCell<BTreeSet<&'static str>>,
     /// The SHA-256 of a token that only the source has revoked.
     pub(super) revoked: RefCell<Option<String>>,
-    is_upgraded: bool,
 }
 
 impl Round {
     pub(super) fn new(client: Rc<Client>, number: u64, kind: Kind) -> Self {
         use Scope::{Bucket, Cluster, Names, Prefix};
-        let is_upgraded = client.cluster.log_format() == LOG_FORMAT;
-        // Earlier log formats have no claims.
-        let kind = if kind == Kind::Occupied && !is_upgraded {
-            Kind::Undelete
-        } else {
-            kind
-        };
         let (is_in_place, is_special) = (kind == Kind::Undelete, matches!(kind, Kind::Outdated | Kind::Occupied));
         let scope = match kind {
-            _ if !is_upgraded || is_special => Prefix,
+            _ if is_special => Prefix,
             Kind::Undelete => client.one_of(&[Prefix, Prefix, Names]),
             Kind::Copy => client.one_of(&[Prefix, Bucket, Names, Names, Cluster]),
             _ => client.one_of(&[Prefix, Prefix, Bucket, Names, Cluster, Cluster]),
@@ -108,7 +99,6 @@ impl Round {
             token: if !is_in_place && client.one_in(3) { USER } else { COPIER },
             omitted: RefCell::default(),
             revoked: RefCell::default(),
-            is_upgraded,
             client,
         }
     }
@@ -119,7 +109,7 @@ impl Round {
 
     pub(super) async fn run(&self) -> Result<(), Violation> {
         match self.kind {
-            Kind::Outdated if self.is_upgraded && self.client.one_in(4) => return self.import_old_data().await,
+            Kind::Outdated if self.client.one_in(4) => return self.import_old_data().await,
             Kind::Outdated => return self.outdate().await,
             Kind::Occupied => return self.undo_beside_writers().await,
             _ => self.revoke().await,
@@ -153,7 +143,7 @@ impl Round {
             client.send(&line, &[(RETENTION_AGE, CENTURY_S)], "").await;
         }
         let (cluster, mut worker) = (&client.cluster, None);
-        if self.has_worker() && !cluster.exempt_if(!self.is_upgraded, Exemption::ActorDuringUpgrade) {
+        if self.has_worker() {
             worker = Some(Worker::subscribe(self).await);
         }
         // A plain copy rejects a destination that is no prefix of its source.
@@ -182,7 +172,7 @@ impl Round {
         while !self.pass(&command).await {}
         self.expect_unchanged(&sources, &read, "it was read").await?;
         // Only the copy route has a read that leaves the TTL alone.
-        let keeps_ttl = self.is_upgraded && self.from == Server::Current;
+        let keeps_ttl = self.from == Server::Current;
         if let Some(used) = last_use().await.filter(|used| keeps_ttl && Some(*used) != created) {
             return self.fail(ISOLATION, &[&expiring], format!("its TTL was renewed at {used}"));
         }
@@ -268,10 +258,10 @@ impl Round {
             (is_fork, ("stream-forked-from", &*base)),
             (client.one_in(2), client.one_of(&lifetimes)),
             (client.one_in(3) && may_idle, ("stream-idle-timeout", YEAR_S)),
-            (client.one_in(4) && self.is_upgraded, (RETENTION_AGE, CENTURY_S)),
+            (client.one_in(4), (RETENTION_AGE, CENTURY_S)),
             // Three records.
             (
-                client.one_in(6) && self.is_upgraded && !is_fork && self.from != Server::Foreign,
+                client.one_in(6) && !is_fork && self.from != Server::Foreign,
                 ("stream-start-offset", "39"),
             ),
             (client.one_in(12), ("stream-closed", "true")),
@@ -377,8 +367,7 @@ impl Round {
                 Exemption::CopyWithWrongClocks,
             ) {
                 parts.push("times");
-                // Old log formats store no times.
-                parts.extend(self.is_upgraded.then_some("public read"));
+                parts.push("public read");
             }
         }
         match parts.into_iter().find(|part| source[part] != copy[part]) {

@@ -51,12 +51,10 @@ impl Batches {
     }
 
     /// The item for a request to a node. `None`: it is sent alone.
-    pub(super) fn item(&self, node: usize, request: &Request<Bytes>) -> Option<Value> {
-        // The earlier version that a simulated node stands for lacks the route.
-        let has_route = !self.transport.cluster.runs_earlier_version(node as u32 + 1);
+    pub(super) fn item(&self, request: &Request<Bytes>) -> Option<Value> {
         // Retries must also be recognized when they change between the two forms.
         let is_chosen = lock(&self.transport.rng).random_bool(0.8);
-        (has_route && is_chosen && request.body().len() <= BODY_BYTES_MAX).then(|| batch::item(request))?
+        (is_chosen && request.body().len() <= BODY_BYTES_MAX).then(|| batch::item(request))?
     }
 
     /// Adds an item to the next request, and waits for its result. `None`: it does not fit, and nothing was sent.

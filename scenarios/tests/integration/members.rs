@@ -15,7 +15,7 @@ fn two_disks_that_are_lost_before_an_upgrade_are_replaced() {
     DirectedTest::seed(0x2d15c).set(shape).run(|t| async move {
         let log = t.create("log").await;
         let acked = [t.stores(t.leader(), &log).await];
-        t.inject(Fault::OldIndex(Target::Everyone));
+        t.inject(Fault::Upgrade(Target::Everyone));
         t.inject(Fault::ReplaceDisk(Target::node(4)));
         t.inject(Fault::ReplaceDisk(Target::node(5)));
         t.heal().await;

@@ -3,6 +3,8 @@
 
 use bytes::Bytes;
 use http::Request;
+use net::rng::RngSource;
+use rand::RngExt;
 use scenarios::directed::{DirectedTest, TestCluster};
 use sim::cluster::Shape;
 
@@ -18,10 +20,13 @@ const APPENDS: u64 = 70;
 const CHUNK: u64 = 64 << 10;
 
 fn request(method: &str, target: &str, source: Option<&str>, messages: u64) -> Request<Bytes> {
-    let message = format!("\"{}\"", "x".repeat(MESSAGE as usize - 3));
+    // Compression would hide needless reads.
+    let mut rng = RngSource::from_seed(net::rt::random_u64()).stream("messages");
+    let mut character = || char::from(rng.random_range(b']'..=b'~') - rng.random_range(0..2) * (b']' - b'#'));
+    let mut message = || format!("\"{}\"", String::from_iter((3..MESSAGE).map(|_| character())));
     let body = match messages {
         0 => String::new(),
-        _ => format!("[{}]", vec![message; messages as usize].join(",")),
+        _ => format!("[{}]", Vec::from_iter((0..messages).map(|_| message())).join(",")),
     };
     let source = source.map(|source| format!("/v1/stream/{source}"));
     let mut headers = Vec::from_iter(source.as_deref().map(|source| ("Stream-Forked-From", source)));
@@ -57,7 +62,7 @@ async fn check_costs(t: &TestCluster) {
         let response = t.succeed(0, request("GET", &target, None, 0)).await;
         let (len, fetched) = (count * MESSAGE, t.bytes_read() - already);
         assert_eq!(response.body().len() as u64, len + 1, "{target}");
-        let expected = len..=2 * len + 2 * CHUNK * streams;
+        let expected = len / 2..=2 * len + 2 * CHUNK * streams;
         assert!(expected.contains(&fetched), "{target} fetched {fetched} bytes");
     }
 }
@@ -79,9 +84,7 @@ fn tail_reads_a_bounded_part_of_the_journal() {
 
 #[test]
 fn tail_reads_a_bounded_part_of_the_object_store() {
-    let mut shape = Shape::of(1, 2).with_cold();
-    // Compression would hide needless reads.
-    shape.config.raft.log_format = u64::from(node::stream::LOG_FORMAT_STORAGE) - 1;
+    let shape = Shape::of(1, 2).with_cold();
     let test = DirectedTest::seed(0x7a11).shaped(shape).set(uncached);
     test.run(|t| async move {
         create_streams(&t).await;

@@ -78,7 +78,7 @@ impl Cluster {
         (self.0.cold.puts(), self.0.cold.flipped())
     }
 
-    /// How many compressed objects and backup files were put.
+    /// How many compressed objects were put.
     #[must_use]
     pub fn compressed_puts(&self) -> u64 {
         self.0.cold.compressed_puts()

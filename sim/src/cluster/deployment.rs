@@ -6,7 +6,7 @@ use std::time::Duration;
 use node::Environment;
 use node::config::{Cluster as ClusterSection, ColdBackend, Config, ExistingBackup, NodeRole};
 use node::ids::NodeId;
-use node::stream::LOG_FORMAT;
+use node::stream::LOG_FORMAT_MIN;
 use storage::cold::ColdStore;
 
 use super::machine::Machine;
@@ -165,9 +165,7 @@ impl Cluster {
             config.raft.lease = LONG_ELECTION / 2;
         }
         if machine.state().runs_old_version {
-            config.raft.log_format = self.0.shape.earlier_log_format();
-        } else if self.0.shape.begins_old {
-            config.raft.log_format = LOG_FORMAT.into();
+            config.raft.log_format = LOG_FORMAT_MIN.into();
         }
         config
     }

@@ -124,8 +124,6 @@ exemptions! {
         "If a scenario loses a majority, TTL renewals may be lost with it, so expiry is not checked against the clocks of the nodes.",
     UnauthorizedRequestFailed "unauthorized-request-failed" 15%
         "A request without permission may get 400, 405 or 5xx before it is authorized, which reveals nothing.",
-    ActorDuringUpgrade "actor-during-upgrade" 10%
-        "The work needs a log format that an upgrade withholds, or has just enabled.",
     ErasureBeforeLateWrite "erasure-before-late-write" 5%
         "A write with an unknown outcome may be stored after an erasure has begun. The next erasure must remove it.",
     TransferBeforeLateCreation "transfer-before-late-creation" 5%

@@ -40,7 +40,7 @@ pub(crate) mod replicas;
 mod spans;
 pub(crate) mod store_access;
 mod truncation;
-pub(crate) mod upgrade;
+mod upgrade;
 mod webhooks;
 mod work;
 
@@ -95,8 +95,7 @@ pub struct Shape {
     pub cold: ColdLevel,
     /// What the nodes' indexes are compared with.
     pub index: IndexLevel,
-    /// Whether all nodes start as an earlier version, each until [`Fault::OldIndex`]; see
-    /// [`Shape::earlier_log_format`].
+    /// Whether all nodes start as the previous release, each until [`Fault::Upgrade`].
     pub begins_old: bool,
     /// Whether only the first node starts, without a `[cluster]` section, and so with the default number of groups. The
     /// other machines are spare until [`Fault::Grow`].
@@ -253,8 +252,8 @@ pub(crate) struct State {
     pub(crate) draining: BTreeSet<u32>,
     /// Nodes that lost their disks, and were not replaced.
     pub(crate) lost_disks: BTreeSet<u32>,
-    /// How many nodes were upgraded without a migration of their index.
-    upgraded_in_place: u64,
+    /// How many nodes were upgraded.
+    upgraded: u64,
     /// Nodes with a damaged journal that are to be rebuilt from their peers.
     pub(crate) rebuilding: BTreeSet<u32>,
     /// Nodes whose present journal was cut short.

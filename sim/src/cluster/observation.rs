@@ -14,7 +14,6 @@ use super::machine::Machine;
 use super::spans::Span;
 use super::{Cluster, Level, Rare};
 use crate::clock::EPOCH_MS;
-use crate::cluster::operator::model::LOG_FORMAT_MEMBERSHIP_CHANGES;
 use crate::engine::HostId;
 use crate::invariant::Violation;
 
@@ -200,11 +199,10 @@ impl Cluster {
         self.state().injected_faults.iter().any(|(_, fault)| is_such(fault))
     }
 
-    /// Whether operations can end: nothing acknowledged is lost, and the log format has them, at the latest after an upgrade.
+    /// Whether operations can end: nothing acknowledged is lost.
     pub(crate) fn is_operable(&self) -> bool {
-        let (shape, state) = (&self.0.shape, self.state());
-        let has_operations = shape.begins_old || shape.config.raft.log_format_max() >= LOG_FORMAT_MEMBERSHIP_CHANGES;
-        has_operations && !state.has_forgotten && !state.may_damage_all
+        let state = self.state();
+        !state.has_forgotten && !state.may_damage_all
     }
 
     /// Whether a node is yet to become a member again.

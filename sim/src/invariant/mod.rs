@@ -34,7 +34,6 @@
 //! | [`mod@no_subscription_leaks`] | no watch, change or link outlives its subscription, at the end of a run |
 //! | [`mod@object_reference_integrity`] | every object is referenced, and every referenced object exists, at the end of a run |
 //! | [`point_in_time_restore`] | a restore to a time in the restorable period equals the state at that time |
-//! | `compression_deferral` | nothing is compressed while a member runs an earlier version |
 //! | [`unowned_object`] | an ownership claim precedes the first object |
 //! | [`object_grace_period`] | unreferenced objects are kept for the grace period |
 
@@ -45,7 +44,6 @@ pub mod chunk_readability;
 pub mod commit_durability;
 pub mod commit_immutability;
 pub mod compaction_thresholds;
-pub(crate) mod compression_deferral;
 pub mod damage_reporting;
 pub mod erasure_completeness;
 pub mod fair_share;

@@ -599,3 +599,27 @@ fn the_simulation_of_a_feature_stays_in_its_module() {
     }
     assert_none(broken, "state it in the module's `Feature`, or use its `Context`");
 }
+
+/// A node writes log format 12 or later, so the rest of the product never asks for an older one.
+#[test]
+fn only_the_modules_stored_name_an_earlier_log_format() {
+    let names_earlier = |line: &str| {
+        let words: Vec<&str> = line.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+        let is_format = |word: &&str| word.to_lowercase().contains("log_format");
+        let is_earlier = |word: &&str| word.parse().is_ok_and(|number: u8| (2..12).contains(&number));
+        words.iter().any(is_format) && words.iter().any(is_earlier)
+    };
+    assert!(names_earlier("if self.log_format() >= 9 {") && names_earlier("const LOG_FORMAT_POOLS: u8 = 9;"));
+    let mut found = Vec::new();
+    for path in product()
+        .into_iter()
+        .flat_map(|name| rust_files(&root().join(name).join("src")))
+    {
+        let (name, code) = (relative(&path), code(&path));
+        let lines = code.lines().take_while(|line| !line.starts_with("mod tests {"));
+        let is_exempt = name.ends_with("/stored.rs") || name.contains("/tests");
+        let earlier = lines.filter(|line| !is_exempt && names_earlier(line));
+        found.extend(earlier.map(|line| format!("{name}: {}", line.trim())));
+    }
+    assert_none(found, "read old data in a module `stored`, and return current types");
+}

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use http::Request;
 use net::rt::{self, Instant};
 
@@ -11,7 +12,11 @@ use super::{
     generator::{Measurements, closed_loop, paced, run_clients},
     report::Report,
 };
-use crate::cli::{client::next_chunk, decode::EventParser, failure::Failure, target};
+use crate::cli::{
+    client::{events, next_chunk},
+    failure::Failure,
+    target,
+};
 
 /// Bytes of the stream that is read, and of the appends that fill it.
 const READ_BYTES: usize = 16 << 20;
@@ -91,33 +96,30 @@ async fn follow(streams: &Streams, start: Instant, measured: &mut Measurements<F
     let mut offset = "-1".to_owned();
     loop {
         let target = target::with_query(&streams.target(0)?, &[("offset", offset.as_str()), ("live", "sse")])?;
-        let mut body = streams.server.open(Request::get(target), "").await?.into_body();
-        let mut events = EventParser::default();
+        let body = streams.server.open(Request::get(target), "").await?.into_body();
+        let mut events = events(body);
         // Servers end such a response now and then.
-        while let Some(chunk) = next_chunk(&mut body).await? {
-            events.push(&chunk);
-            while let Some(event) = events.next() {
-                if event.name == b"control" {
-                    let control: serde_json::Value = serde_json::from_slice(&event.data).unwrap_or_default();
-                    if control["streamClosed"] == true {
-                        return Ok(());
-                    }
-                    if let Some(next) = control["streamNextOffset"].as_str() {
-                        next.clone_into(&mut offset);
-                    }
-                    continue;
+        while let Some(event) = events.try_next().await? {
+            if event.name == "control" {
+                let control: serde_json::Value = serde_json::from_slice(&event.data).unwrap_or_default();
+                if control["streamClosed"] == true {
+                    return Ok(());
                 }
-                for line in event.data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-                    let sent = line
-                        .split(|byte| *byte == b' ')
-                        .next()
-                        .and_then(|number| str::from_utf8(number).ok()?.parse().ok());
-                    let sent = sent.map(Duration::from_micros);
-                    measured.record(
-                        start.elapsed().saturating_sub(sent.unwrap_or_default()),
-                        line.len() as u64 + 1,
-                    );
+                if let Some(next) = control["streamNextOffset"].as_str() {
+                    next.clone_into(&mut offset);
                 }
+                continue;
+            }
+            for line in event.data.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
+                let sent = line
+                    .split(|byte| *byte == b' ')
+                    .next()
+                    .and_then(|number| str::from_utf8(number).ok()?.parse().ok());
+                let sent = sent.map(Duration::from_micros);
+                measured.record(
+                    start.elapsed().saturating_sub(sent.unwrap_or_default()),
+                    line.len() as u64 + 1,
+                );
             }
         }
     }

@@ -25,7 +25,7 @@ pub(super) async fn run(
         }
     };
     let response = retry::call(server, request, io).await;
-    let mut body = response.map_err(|failure| failure.of_new_route("erasure"))?.into_body();
+    let mut body = response?.into_body();
     let mut erasure: Erasure = parse(&body)?;
     // A periodic erasure begins without a request.
     let (number, mut shown) = (erasure.requested.max(erasure.number), String::new());

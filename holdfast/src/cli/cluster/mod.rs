@@ -340,9 +340,7 @@ async fn rotate_webhook_key(server: &Server, wait: bool, io: &mut IoStreams) -> 
     let target = url(server, "rotate-webhook-key")?;
     let published = repeat::published_keys(server).await?;
     let response = retry::call(server, || Request::post(&target), io).await;
-    let body = response
-        .map_err(|failure| failure.of_new_route("webhooks"))?
-        .into_body();
+    let body = response?.into_body();
     let rotation: Rotation = parse(&body)?;
     if published.contains(&rotation.kid) {
         io.warn("this rotation was already in progress; nothing changed");

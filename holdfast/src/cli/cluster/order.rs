@@ -43,12 +43,8 @@ pub(super) async fn check_and_submit(
     if submission.dry_run {
         return submit(server, order, submission, io).await;
     }
-    let warnings = match post(server, "operations/check", order).await {
-        Ok(response) => print_warnings(server, response.body(), io)?,
-        // An earlier version cannot check.
-        Err(failure) if failure.is_not_found() => 0,
-        Err(failure) => return Err(failure.of_new_route("--dry-run")),
-    };
+    let checked = post(server, "operations/check", order).await?;
+    let warnings = print_warnings(server, checked.body(), io)?;
     let asks = is_interactive && warnings > 0 && !confirmation.yes && !server.json;
     if asks {
         ask("Continue?", io)?;
@@ -69,7 +65,7 @@ fn print_warnings(server: &Server, checked: &[u8], io: &mut IoStreams) -> Result
 
 async fn dry_run(server: &Server, order: &AdminRequest, io: &mut IoStreams) -> Result<(), Failure> {
     let response = post(server, "operations/check", order).await;
-    let response = response.map_err(|failure| failure.of_new_route("--dry-run"))?;
+    let response = response?;
     print_warnings(server, response.body(), io)?;
     match server.json {
         true => print_json(response.body(), io),

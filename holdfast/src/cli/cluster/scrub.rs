@@ -14,20 +14,11 @@ const POLLS_WHILE_UNREACHABLE: u32 = 10;
 /// A scrub that ends within so many polls prints only its result.
 const QUIET_POLLS: u32 = 2;
 
-/// No failure, because scripts for 0.5.0 must keep working during an upgrade.
-const WITHOUT_OBJECTS: &str =
-    "cold data and the backup are not verified, because the node of `--url` runs a version before 0.6.0";
-
 pub(super) async fn run(server: &Server, skip_s3: bool, io: &mut IoStreams) -> Result<(), Failure> {
     let route = format!("{}?s3={}", url(server, "scrub")?, !skip_s3);
     let response = server.call(Request::post(route), "").await;
-    let mut body = response
-        .map_err(|failure| failure.of_new_route("scrubbing"))?
-        .into_body();
+    let mut body = response?.into_body();
     let mut scrub: ClusterScrub = parse(&body)?;
-    if !scrub.supports_objects && !skip_s3 && !server.json {
-        io.warn(WITHOUT_OBJECTS);
-    }
     let running = scrub.nodes.iter().filter(|node| node.state == ScrubState::Running);
     let started: Vec<_> = running.map(|node| node.node).collect();
     let (mut polls_while_unreachable, mut shown) = (0, String::new());
@@ -113,8 +104,6 @@ fn verdict(scrub: &ClusterScrub, started: &[NodeId]) -> Result<(), Failure> {
             let message = format!("node {node} was not verified; run the scrub again when it is available");
             Err(Failure::refused("scrub_incomplete", message))
         }
-        // During an upgrade, a leader of an earlier version verifies only its data directory, which is no failure.
-        None if reports(scrub).any(|(_, report)| report.skipped_groups.is_none()) => Ok(()),
         None => unverified_groups(scrub).map_or(Ok(()), |message| {
             let message = format!("{message}; run the scrub again when they have leaders");
             Err(Failure::refused("scrub_incomplete", message))
@@ -125,7 +114,6 @@ fn verdict(scrub: &ClusterScrub, started: &[NodeId]) -> Result<(), Failure> {
 fn cells(scrub: &NodeScrub, has_started: bool) -> Vec<String> {
     let node = format!("node {}", scrub.node);
     let reason = match &scrub.state {
-        ScrubState::Unsupported => "it runs an earlier version",
         ScrubState::Unreachable { error } | ScrubState::Failed { error } => error,
         ScrubState::Unknown => "it reports an unknown state",
         // Its result is of an earlier request.
@@ -165,13 +153,9 @@ mod tests {
     }
 
     #[test]
-    fn every_group_must_be_verified_in_the_s3_bucket_unless_a_node_runs_an_earlier_version() {
+    fn every_group_must_be_verified_in_the_s3_bucket() {
         let finished = |node, skipped: Value| json!({ "node": node, "state": "finished", "segments": 1, "bytes": 9, "found": 0, "repaired": 0, "corrupt": 0, "skipped_groups": skipped });
-        for (skipped, is_named, succeeds) in [
-            (json!([0]), false, true),
-            (json!([0, 1]), true, false),
-            (Value::Null, true, true),
-        ] {
+        for (skipped, is_named, succeeds) in [(json!([0]), false, true), (json!([0, 1]), true, false)] {
             let body = json!({ "nodes": [finished(1, json!([1])), finished(2, skipped)] });
             let scrub = serde_json::from_value(body.clone()).unwrap();
             assert_eq!(unverified_groups(&scrub).is_some(), is_named, "{body}");
@@ -188,11 +172,7 @@ mod tests {
             (finished(2, 1), &[1, 2], Some("corrupt")),
             (finished(2, 0), &[1], Some("scrub_incomplete")),
             (json!({ "node": 2, "state": "idle" }), &[1, 2], Some("scrub_incomplete")),
-            (
-                json!({ "node": 2, "state": "unsupported" }),
-                &[1],
-                Some("scrub_incomplete"),
-            ),
+            (json!({ "node": 2, "state": "later" }), &[1], Some("scrub_incomplete")),
         ];
         for (second, started, expected) in table {
             let body = json!({ "nodes": [finished(1, 0), second] });

@@ -10,8 +10,7 @@ use crate::cli::{IoStreams, client::Server, failure::Failure};
 
 pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failure> {
     let body = get(server, "nodes").await?;
-    let mut report: ClusterReport = parse(&body)?;
-    assess_earlier_version(&mut report);
+    let report: ClusterReport = parse(&body)?;
     if server.json {
         print_json(&body, io)?;
     } else {
@@ -32,20 +31,6 @@ pub(super) async fn run(server: &Server, io: &mut IoStreams) -> Result<(), Failu
             ))
         }
     }
-}
-
-/// Adds what can be concluded from the report of a version that gives no verdict.
-fn assess_earlier_version(report: &mut ClusterReport) {
-    if report.verdict.is_some() {
-        return;
-    }
-    let changing = report.groups.iter().filter(|group| !group.as_wanted);
-    let problem = |group: &GroupReport| format!("the membership change of group {} is not finished", group.group);
-    report.problems.extend(changing.map(problem));
-    report.warnings.push(
-        "this node runs an earlier version, which does not check lag, free space or corruption; query an upgraded node"
-            .into(),
-    );
 }
 
 /// The columns that only some clusters need.
@@ -288,17 +273,5 @@ mod tests {
             let summary = summary(&serde_json::from_value(report).unwrap());
             assert_eq!(summary, Some(format!("unhealthy: {expected}")));
         }
-    }
-
-    #[test]
-    fn a_replacement_is_a_problem_even_if_an_earlier_version_reports_none() {
-        let report = json!({
-            "problems": [], "nodes": [], "operations": {},
-            "groups": [{ "group": 2, "leader": 1, "voters": [1, 2, 3], "learners": [3], "as_wanted": false }],
-        });
-        let mut report: ClusterReport = serde_json::from_value(report).unwrap();
-        assess_earlier_version(&mut report);
-        assert_eq!(report.problems, ["the membership change of group 2 is not finished"]);
-        assert!(describe(&report).contains("voters 1 2 3   learners 3"));
     }
 }

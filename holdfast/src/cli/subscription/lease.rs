@@ -148,7 +148,7 @@ impl<'a> Lease<'a> {
     }
 
     /// Acknowledges a last stream, and ends the wake. The server issues another one for whatever is not acknowledged. Returns
-    /// whether it delays the failed streams, which earlier versions do not.
+    /// whether it delays the failed streams.
     pub(super) async fn end(&self, last: Option<&Ack<'_>>, failed: &[Failed<'_>]) -> Result<bool, Failure> {
         let body = json!({ "acks": Vec::from_iter(last), "failed": failed, "done": true });
         match rt::timeout(self.ttl(), self.send(body)).await {
@@ -163,8 +163,7 @@ impl<'a> Lease<'a> {
     async fn send(&self, mut body: Value) -> Result<(Instant, Value), Failure> {
         body["wake_id"] = json!(self.wake.wake_id);
         body["generation"] = json!(self.wake.generation);
-        let is_upgraded = self.pending().any(|link| link.attempt.is_some());
-        let access_token = self.server.access_token.as_ref().filter(|_| is_upgraded);
+        let access_token = self.server.access_token.as_ref();
         loop {
             let fresh_token = access_token.and_then(AccessToken::refreshed);
             body["access_token"] = json!(fresh_token);

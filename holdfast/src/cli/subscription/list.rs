@@ -27,7 +27,7 @@ pub(super) async fn run(server: &Server, limit: Option<usize>, io: &mut IoStream
         query.extend(after.as_deref().map(|after| ("after", after)));
         let target = target::with_query(&url, &query)?;
         let response = retry::call(server, || Request::get(&target), io).await;
-        let response = response.map_err(|failure| failure.of_new_route("subscriptions"))?;
+        let response = response?;
         let page: SubscriptionPage = parse(response.body())?;
         if let groups @ [_, ..] = &page.unavailable_groups[..] {
             let groups: Vec<_> = groups.iter().map(ToString::to_string).collect();

@@ -195,21 +195,6 @@ impl CreateArgs {
         let request = || Request::put(&target).header(header::CONTENT_TYPE, "application/json");
         let response = retry::call_with_body(server, request, self.body().to_string().into(), io).await?;
         let created: Value = parse(response.body())?;
-        // Earlier versions ignore these fields.
-        let asked = [
-            ("start", self.start == "earliest"),
-            ("fork_start", self.fork_start.as_deref() == Some("fork_offset")),
-            ("wake_on_close", self.wake_on_close),
-        ];
-        let ignored: Vec<String> = asked
-            .iter()
-            .filter(|(field, is_asked)| *is_asked && created[field].is_null())
-            .map(|(field, _)| format!("--{}", field.replace('_', "-")))
-            .collect();
-        if !ignored.is_empty() {
-            return Err(Failure::unsupported(&ignored.join(" or "))
-                .with_hint("the subscription exists with the default instead"));
-        }
         for warning in created["warnings"]
             .as_array()
             .into_iter()

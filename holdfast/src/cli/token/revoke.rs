@@ -53,10 +53,7 @@ async fn revoke(server: &Server, name: &str, io: &mut IoStreams) -> Result<(), F
     let url = target::stream(&server.url, "/cluster/revoke-token")?;
     let body = json!(RevokeToken { name: name.to_owned() }).to_string();
     let response = retry::call_with_body(server, || Request::post(&url), body.into(), io).await;
-    let response = response.map_err(|failure| match failure.code() {
-        "token_not_found" => failure,
-        _ => failure.of_new_route("revocations"),
-    })?;
+    let response = response?;
     if server.json {
         return io.print(parse::<Value>(response.body())?);
     }

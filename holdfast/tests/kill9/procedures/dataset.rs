@@ -5,7 +5,6 @@ use std::{collections::BTreeSet, time::Duration};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::Full;
-use node::stream::LOG_FORMAT_HISTORY;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, Node, groups};
@@ -267,7 +266,6 @@ impl Dataset {
 
 impl TimedStream {
     async fn write(node: &Node, name: String) -> Self {
-        let status = eventually("the node has a status", async || node.json("/cluster/status").await).await;
         let json = ("content-type", "application/json");
         write(node, "PUT", &name, &[json], "").await;
         for sequence in 0..MESSAGES {
@@ -285,7 +283,7 @@ impl TimedStream {
         }
         Self {
             name,
-            has_times: status["log_format"].as_u64().unwrap() >= LOG_FORMAT_HISTORY.into(),
+            has_times: true,
             times: None,
         }
     }

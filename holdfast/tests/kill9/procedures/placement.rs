@@ -2,19 +2,14 @@
 //!
 //! If `KILL9_PREVIOUS` names the binary of that version, the first test begins with that one.
 
-use std::{fs, time::Duration};
-
-use node::stream::LOG_FORMAT;
-use serde_json::{Value, json};
+use std::fs;
 
 use super::{
-    cluster::{Cluster, Node, groups, voters},
-    dataset::Dataset,
+    cluster::{Cluster, Node, voters},
     golden, run,
-    upgrade::{previous_binary, stored_log_format, wait_for_log_format},
 };
 use crate::{
-    process::{BINARY, ensure, eventually},
+    process::{ensure, eventually},
     workload::Workload,
 };
 
@@ -22,28 +17,22 @@ use crate::{
 const STREAMS: usize = 96;
 const STREAM_BYTES: usize = 12 << 10;
 
-/// Longer than a round of the planner.
-const PLANNER_ROUND: Duration = Duration::from_secs(3);
-
 const SIX: [u64; 6] = [1, 2, 3, 4, 5, 6];
 
 #[test]
-fn an_upgraded_cluster_moves_nothing_until_it_grows_and_then_frees_disk_space() {
+fn an_upgraded_cluster_frees_disk_space_when_it_grows() {
     run(async {
         let (_turn, mut cluster) = golden::at_fixed_addresses().await;
-        let mut dataset = start_four_nodes_of_an_earlier_version(&mut cluster).await;
+        let mut dataset = golden::load(&golden::of_kind("cluster")[0], &cluster, &[1, 2, 3]);
+        cluster.start(&[1, 2, 3]).await;
         for stream in 0..STREAMS {
             let name = format!("bulk-{stream}");
             dataset.add_sized(&cluster[1], &name, STREAM_BYTES).await;
         }
-        upgrade(&mut cluster).await;
         let mut load = Workload::light(&cluster.authorities()).await;
-        net::rt::sleep(PLANNER_ROUND).await;
-        let report = cluster[4].json("/cluster/nodes").await.unwrap();
-        assert!(is_on_all_four(&report), "the upgrade has moved replicas: {report}");
 
-        let before = [1, 2, 3, 4].map(|id| (id, journal_bytes(&cluster[id])));
-        for id in [5, 6] {
+        let before = [1, 2, 3].map(|id| (id, journal_bytes(&cluster[id])));
+        for id in [4, 5, 6] {
             cluster.add_joining(id, 1).start();
         }
         cluster.settle(&SIX).await;
@@ -87,33 +76,6 @@ fn spread_groups_of_an_earlier_version_answer_as_before_and_released_replicas_ar
     });
 }
 
-/// With the earlier log format, a fourth node becomes a learner of every group.
-async fn start_four_nodes_of_an_earlier_version(cluster: &mut Cluster) -> Dataset {
-    let dataset = golden::load(&golden::of_kind("cluster")[0], cluster, &[1, 2, 3]);
-    let old_format = stored_log_format(&cluster[1].data_dir());
-    cluster.add_joining(4, 1);
-    for id in 1..=4 {
-        cluster[id].server.program = previous_binary();
-        cluster[id].set("raft.log_format", old_format).start();
-    }
-    eventually("node 4 is a learner of every group", async || {
-        let report = cluster[4].json("/cluster/nodes").await?;
-        ensure(is_on_all_four(&report), &report)
-    })
-    .await;
-    cluster.settle(&[1, 2, 3]).await;
-    dataset
-}
-
-async fn upgrade(cluster: &mut Cluster) {
-    for id in 1..=4 {
-        cluster[id].stop();
-        cluster[id].server.program = BINARY.into();
-        cluster[id].unset("raft.log_format").start_ready();
-    }
-    wait_for_log_format(cluster, LOG_FORMAT.into()).await;
-}
-
 async fn move_a_replica(cluster: &Cluster) {
     let placed = async || voters(&cluster[1].json("/cluster/nodes").await.unwrap()["groups"][0]);
     let before = placed().await;
@@ -128,10 +90,6 @@ async fn move_a_replica(cluster: &Cluster) {
     cluster[to].operate(&words).await;
     let after = placed().await;
     assert!(after.contains(&to) && !after.contains(&from), "{words}: {after:?}");
-}
-
-fn is_on_all_four(report: &Value) -> bool {
-    groups(report).all(|group| voters(group) == [1, 2, 3] && group["learners"] == json!([4]))
 }
 
 fn journal_bytes(node: &Node) -> u64 {

@@ -1,13 +1,13 @@
-//! Rolling restart and upgrade of a golden cluster.
+//! Upgrades: of a stopped golden cluster, and by a rolling restart.
 //!
-//! If `KILL9_PREVIOUS` names the binary of the version that wrote it, the test begins with that one, and both run side by side.
+//! If `KILL9_PREVIOUS` names the binary of the previous release, the rolling restart begins with that one, and both run side by side.
 
 use std::{
     env, fs,
     path::{Path, PathBuf},
 };
 
-use node::stream::LOG_FORMAT;
+use node::stream::{LOG_FORMAT, LOG_FORMAT_MIN};
 
 use super::{cluster::Cluster, dataset::Dataset, golden, run};
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The binary that `KILL9_PREVIOUS` names, or the one under test.
-pub(super) fn previous_binary() -> PathBuf {
+fn previous_binary() -> PathBuf {
     env::var_os("KILL9_PREVIOUS").map_or(BINARY.into(), PathBuf::from)
 }
 
@@ -29,7 +29,7 @@ fn install(binary: &Path, at: &Path) {
     fs::rename(&new, at).unwrap();
 }
 
-pub(super) async fn wait_for_log_format(cluster: &Cluster, format: u64) {
+async fn wait_for_log_format(cluster: &Cluster, format: u64) {
     for node in cluster.started() {
         eventually(&format!("the log format is {format}"), async || {
             let status = node.json("/cluster/status").await?;
@@ -40,54 +40,47 @@ pub(super) async fn wait_for_log_format(cluster: &Cluster, format: u64) {
 }
 
 #[test]
-fn a_cluster_of_an_earlier_version_is_upgraded_node_by_node_under_load() {
+fn a_stopped_cluster_of_any_release_is_upgraded_at_once() {
     run(async {
         for stored in golden::of_kind("cluster") {
             let (_turn, mut cluster) = golden::at_fixed_addresses().await;
             let mut dataset = golden::load(&stored, &cluster, &[1, 2, 3]);
-            let old_format = stored_log_format(&cluster[1].data_dir());
-            let installed = cluster.path("holdfast");
-            install(&previous_binary(), &installed);
-            for id in 1..=3 {
-                cluster[id].server.program.clone_from(&installed);
-                cluster[id].set("raft.log_format", old_format);
-            }
             cluster.start(&[1, 2, 3]).await;
-            dataset.verify(&cluster).await;
-            let mut load = Workload::light(&cluster.authorities()).await;
-
-            install(Path::new(BINARY), &installed);
-            restart_with_a_mistyped_version(&mut cluster).await;
-            dataset.extend(&cluster[1], "mixed").await;
-            dataset.verify(&cluster).await;
-            restart_with_a_pause(&cluster).await;
-            cluster.settle(&[1, 2, 3]).await;
-            for node in cluster.started() {
-                node.logs("restart").await;
-            }
-
-            release_log_format(&mut cluster, old_format, &load).await;
+            wait_for_log_format(&cluster, LOG_FORMAT.into()).await;
             dataset.add(&cluster[2], "upgraded").await;
-            load.stop().await;
             dataset.verify(&cluster).await;
-            println!("{}", load.verify().await);
         }
     });
 }
 
 #[test]
-fn a_log_format_is_held_back_until_the_last_node_permits_it() {
+fn a_cluster_of_the_previous_log_format_is_upgraded_node_by_node_under_load() {
     run(async {
-        let old_format = u64::from(LOG_FORMAT) - 1;
+        let old_format = u64::from(LOG_FORMAT_MIN);
         let mut cluster = Cluster::of(&[1, 2, 3]);
         cluster.connect(&[1, 2, 3]);
+        let installed = cluster.path("holdfast");
+        install(&previous_binary(), &installed);
         for id in 1..=3 {
+            cluster[id].server.program.clone_from(&installed);
             cluster[id].set("raft.log_format", old_format);
         }
         cluster.start(&[1, 2, 3]).await;
         let mut dataset = Dataset::aged(&cluster).await;
         let mut load = Workload::light(&cluster.authorities()).await;
+
+        install(Path::new(BINARY), &installed);
+        restart_with_a_mistyped_version(&mut cluster).await;
+        dataset.extend(&cluster[1], "mixed").await;
+        dataset.verify(&cluster).await;
+        restart_with_a_pause(&cluster).await;
+        cluster.settle(&[1, 2, 3]).await;
+        for node in cluster.started() {
+            node.logs("restart").await;
+        }
+
         release_log_format(&mut cluster, old_format, &load).await;
+        dataset.add(&cluster[2], "upgraded").await;
         load.stop().await;
         dataset.verify(&cluster).await;
         println!("{}", load.verify().await);
@@ -129,11 +122,4 @@ async fn restart_with_a_mistyped_version(cluster: &mut Cluster) {
         .admin_until(&format!("operations --cancel {operation}"), 0)
         .await;
     cluster.settle(&[1, 2, 3]).await;
-}
-
-/// The agreed log format in the file `identity`.
-pub(super) fn stored_log_format(data_dir: &Path) -> u64 {
-    let text = fs::read_to_string(data_dir.join("identity")).unwrap();
-    let identity: serde_json::Value = serde_json::from_str(&text[text.find('{').unwrap()..]).unwrap();
-    identity["log_format"].as_u64().unwrap()
 }

@@ -9,7 +9,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::client::{BEGINNING, OptionalHeader, long_names, rfc3339, with_policy};
 use crate::history::OwnCall;
-use crate::history::extensions::{Limit, Malformed, Operation, Options, Support};
+use crate::history::extensions::{Limit, Malformed, Operation, Options};
 use crate::history::{Action, Live, NewStream, Write};
 
 /// `form` selects among equivalent spellings. `epoch_ms` is the start of the run in Unix milliseconds.
@@ -36,7 +36,7 @@ pub(super) fn build(stream: &str, call: &OwnCall, form: u32, epoch_ms: Option<u6
         .optional_header("Producer-Retry-Age", options.retry_age_s)
         .optional_header("Content-Type", options.blob_type.as_ref());
     // Whether to use another spelling. The periods are coprime, so that spellings occur in all combinations.
-    let every = |period| options.support == Support::Confirmed && form.is_multiple_of(period);
+    let every = |period| options.is_extended && form.is_multiple_of(period);
     let mut body = Bytes::new();
     match (options.operation, &call.action) {
         (Some(Operation::SetRetention { age_s, bytes }), _) => {

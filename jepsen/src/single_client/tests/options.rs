@@ -52,7 +52,7 @@ fn create_as(content_type: &str) -> Action {
 
 impl Play {
     fn send(&mut self, name: &str, mut call: OwnCall, reply: OwnReply) -> Result<(), Mismatch> {
-        call.options.support = Support::Confirmed;
+        call.options.is_extended = true;
         self.observe(name, &call, &Ending::Done(Answer::Own(Box::new(reply))))
     }
 
@@ -246,16 +246,6 @@ fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
         let corrupt = changed(valid(), |reply| reply.body[at] = b'^');
         assert!(Play::of_messages().send(A, enveloped(), corrupt).is_err(), "{at}");
     }
-}
-
-#[test]
-fn only_the_oldest_records_may_be_untimed_and_they_stay_so() {
-    let enveloped = || with(read(), |it| it.envelope = true);
-    let upgraded = || Play::filled("application/json", &["1\n2\n", "3\n"]);
-    upgraded().accepts_if(enveloped(), envelopes([Some(2), Some(2), None]), false);
-    let mut play = upgraded();
-    play.accepts(enveloped(), envelopes([None, None, Some(3)]));
-    play.accepts_if(enveloped(), envelopes([Some(2), Some(2), Some(3)]), false);
 }
 
 #[test]

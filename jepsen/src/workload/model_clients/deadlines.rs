@@ -12,7 +12,7 @@ use rand::RngExt;
 use super::{ClientTask, read};
 use crate::client::BEGINNING;
 use crate::history::OwnCall;
-use crate::history::extensions::{Limit, Operation, Support};
+use crate::history::extensions::{Limit, Operation};
 use crate::history::{Action, Answer, Ending, NewStream, Policy, Producer, Source, Write};
 use crate::single_client::{Kind, PREFIX, max_age_ms, max_idle_ms};
 
@@ -199,7 +199,7 @@ impl Probe<'_> {
 
     /// Sends a request. If it succeeds, returns the wall-clock times of its start and its end.
     async fn send_to(&mut self, number: u32, mut call: OwnCall) -> Option<Range<u64>> {
-        call.options.support = Support::Unknown;
+        call.options.is_extended = true;
         let name = self.name(number);
         let (began_ms, began_ns) = (self.now_ms(), self.now_ns());
         let (_, ending) = self.task.client.own(self.task.node, &name, &call).await;

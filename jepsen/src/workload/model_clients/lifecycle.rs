@@ -11,10 +11,6 @@ const STRAY: u32 = 200;
 
 impl Chooser<'_> {
     pub(super) fn extend_write(&mut self, call: &mut OwnCall) {
-        // During an upgrade, most writes must do without these options, or few would succeed.
-        if !self.worlds.has_endings() && !self.task.one_in(8) {
-            return;
-        }
         let options = &mut call.options;
         let may_create = options.create.is_some() || matches!(call.action, Action::Create(_));
         let (write, may_start) = match &mut call.action {

@@ -1,16 +1,15 @@
 //! Model clients: each has private streams with random options, and sends them random requests. As their only client, it can predict every
 //! response: see [`single_client`](crate::single_client).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
 
 use super::{ClientTask, RunState};
-use crate::client::{BEGINNING, Client, long_names};
+use crate::client::{BEGINNING, Client};
 use crate::history::OwnReply;
-use crate::history::extensions::Support;
 use crate::history::{Action, Answer, Ending, History, Live, NewStream, OwnCall, Policy, Producer, Source, Write};
 use crate::single_client::{Kind, Moment, PREFIX, Span, Stream, Worlds, has_json_suffix};
 
@@ -53,8 +52,6 @@ struct User {
 pub(super) async fn run(mut task: ClientTask) {
     let mut generation = 0;
     let mut user = User::new(task.client.id, generation);
-    // The nodes that have sent a token. Others may run an earlier version, which would ignore the options.
-    let mut current_nodes = BTreeSet::new();
     while task.next_turn().await {
         if user.worlds.is_crowded() {
             generation += 1;
@@ -62,15 +59,10 @@ pub(super) async fn run(mut task: ClientTask) {
         }
         let began_ns = task.client.transport.now_ns();
         let node = task.node;
-        let has_options = current_nodes.contains(&node);
-        let Some((name, mut call)) = user.next_request(&mut task, began_ns, has_options) else {
+        let Some((name, mut call)) = user.next_request(&mut task, began_ns) else {
             continue;
         };
-        call.options.support = if has_options {
-            Support::Confirmed
-        } else {
-            Support::Unknown
-        };
+        call.options.is_extended = true;
         let (event, ending) = task.client.own(node, &name, &call).await;
         let ended_ns = task.client.transport.now_ns();
         let moment = Moment {
@@ -88,8 +80,7 @@ pub(super) async fn run(mut task: ClientTask) {
         let Ending::Done(Answer::Own(reply)) = ending else {
             continue;
         };
-        let OwnReply { etag, details, .. } = *reply;
-        current_nodes.extend(details.token.map(|_| node));
+        let OwnReply { etag, .. } = *reply;
         if let Some(etag) = etag
             && user.worlds.knows(&name, &etag)
         {
@@ -118,7 +109,7 @@ impl User {
     }
 
     /// The next request and its stream; `None` if the client skips this turn.
-    fn next_request(&mut self, task: &mut ClientTask, now_ns: u64, has_options: bool) -> Option<(Arc<str>, OwnCall)> {
+    fn next_request(&mut self, task: &mut ClientTask, now_ns: u64) -> Option<(Arc<str>, OwnCall)> {
         if let Some(recreation) = &mut self.recreation
             && let Some(call) = recreation.next_request()
         {
@@ -129,7 +120,7 @@ impl User {
         if self.rests.get(&name).is_some_and(|until_ns| now_ns < *until_ns) {
             return None;
         }
-        let mut call = self.next_call(task, &name, has_options);
+        let mut call = self.next_call(task, &name);
         if call.action == Action::Delete
             && let Some(stream) = self.worlds.likely().streams.get(&name)
             && !stream.is_deleted
@@ -137,12 +128,15 @@ impl User {
             && let Some(recreation) = Recreation::of(&name, stream, task.rng.as_mut())
         {
             self.recreation = Some(recreation);
-            return self.next_request(task, now_ns, has_options);
+            return self.next_request(task, now_ns);
         }
-        if has_options {
-            let (worlds, name) = (&self.worlds, &name);
-            Chooser { task, worlds, name }.extend(&mut call);
+        let worlds = &self.worlds;
+        Chooser {
+            task,
+            worlds,
+            name: &name,
         }
+        .extend(&mut call);
         Some((name, call))
     }
 
@@ -157,7 +151,7 @@ impl User {
         }
     }
 
-    fn next_call(&self, task: &mut ClientTask, name: &Arc<str>, has_options: bool) -> OwnCall {
+    fn next_call(&self, task: &mut ClientTask, name: &Arc<str>) -> OwnCall {
         let stream = self
             .worlds
             .likely()
@@ -177,12 +171,7 @@ impl User {
             return call;
         };
         let kind = stream.kind();
-        let actions = if has_options || long_names::may_have_snapshots(name) {
-            100
-        } else {
-            89
-        };
-        call.action = match task.rng.random_range(0..actions) {
+        call.action = match task.rng.random_range(0..100) {
             0..42 => Action::Append(write(task, kind, Some(stream))),
             42..68 => any_read(task, stream),
             68..76 => Action::Head,

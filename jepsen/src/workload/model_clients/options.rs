@@ -33,10 +33,7 @@ impl<'a> Chooser<'a> {
             Action::Create(_) => self.extend_create(call),
             Action::Append(_) => self.extend_append(call),
             Action::Read { .. } => self.extend_read(call),
-            // The response to HEAD has no error code, so `upgrade_unfinished` would count as a failure.
-            Action::Head
-                if self.worlds.has_history(self.name) && call.if_none_match.is_none() && self.task.one_in(2) =>
-            {
+            Action::Head if call.if_none_match.is_none() && self.task.one_in(2) => {
                 call.options.since_ms = self.time();
             }
             Action::Publish { .. } if self.task.one_in(2) => {
@@ -171,7 +168,7 @@ impl<'a> Chooser<'a> {
         {
             self.retype(write);
         }
-        if call.if_match.is_some() && self.worlds.has_history(self.name) && self.task.one_in(2) {
+        if call.if_match.is_some() && self.task.one_in(2) {
             let ends = self.stream().into_iter().flat_map(|stream| stream.appends.iter().rev());
             let end = ends.map(|append| append.end).nth(self.task.one_in(3).into());
             call.if_match = Some(format!("\"{:020}\"", end.unwrap_or(0)));
@@ -246,9 +243,6 @@ impl<'a> Chooser<'a> {
     fn add_token(&mut self, call: &mut OwnCall) {
         // `Stream-Create` excludes a token.
         if call.options.create.is_some() {
-            return;
-        }
-        if call.action == Action::Head && !self.worlds.has_history(self.name) {
             return;
         }
         let offsets_of = match (call.options.operation, &call.action) {

@@ -1,7 +1,7 @@
 //! Errors for refusals of the state machine, and for writes and reads that failed.
 
 use http::{HeaderValue, header, request::Parts};
-use node_dataplane::service::{ReadError, Service, WriteError, error::Bound, log_format::UpgradeUnfinished};
+use node_dataplane::service::{ReadError, Service, WriteError, error::Bound};
 use node_model::stream::{
     BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, IncarnationToken, Offset, ReadRefusal, Refusal,
     SnapshotRefusal, StreamPosition, StreamRow,
@@ -130,38 +130,6 @@ pub(super) fn unless_joining(error: ApiError, service: &Service) -> ApiError {
         return ErrorCode::NoLeader.with_message(message);
     }
     error
-}
-
-/// 503 for a request that needs a log format which some members of the cluster cannot read yet.
-pub(super) fn upgrade_unfinished() -> ApiError {
-    ErrorCode::UpgradeUnfinished.with_message(
-        "this request is not supported until all nodes are upgraded and raft.log_format permits format 6; nothing was \
-         changed, retry after the upgrade",
-    )
-}
-
-/// The same for the headers of log format 10.
-pub(super) fn lifecycle_unsupported(_: UpgradeUnfinished) -> ApiError {
-    ErrorCode::UpgradeUnfinished.with_message(
-        "Stream-Idle-Timeout, Stream-Keep-Alive, Stream-Close-Reason and Producer-Transient are not supported until \
-         all nodes are upgraded and raft.log_format permits format 10; nothing was changed",
-    )
-}
-
-/// The same for the headers of log format 12.
-pub(super) fn attempts_unsupported(_: UpgradeUnfinished) -> ApiError {
-    ErrorCode::UpgradeUnfinished.with_message(
-        "Stream-Claim, Stream-Discard and imports are not supported until all nodes are upgraded and raft.log_format \
-         permits format 12; nothing was changed",
-    )
-}
-
-/// The same for a PUT with sequence headers, which has a workaround.
-pub(super) fn sequence_unsupported(_: UpgradeUnfinished) -> ApiError {
-    ErrorCode::UpgradeUnfinished.with_message(
-        "PUT with a body does not support producer headers or Stream-Seq until all nodes are upgraded; nothing was \
-         stored. Create the stream without a body, then append with POST",
-    )
 }
 
 /// The error of a create that its bucket refused.
@@ -405,7 +373,6 @@ pub(super) fn read_failed(error: ReadError) -> ApiError {
             .with_message("before must not be below offset")
             .with_token(Some(token)),
         ReadError::IncarnationMismatch { current } => incarnation_mismatch(current),
-        ReadError::UpgradeUnfinished => upgrade_unfinished(),
         ReadError::Unavailable { because } => ErrorCode::NoLeader.with_message(format!(
             "read failed ({because}); retry later. With consistency=local, one reachable replica is enough, but its data may be stale"
         )),

@@ -1,17 +1,17 @@
 //! A follower keeps its log until the leader has backed it up, as far as `raft.hold_bytes` allows. If the leader is lost,
 //! its successor then continues the chain without a gap, and without a new state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
-use net::rt::{self, Either, Instant};
+use net::rt::{self, Either};
 use node_dataplane::service::Service;
-use node_model::ids::{GroupId, MemberId};
+use node_model::ids::GroupId;
 use node_raftstore::objects::Store;
 use node_raftstore::replication::Leader;
 
 use super::exchange::{Exchange, poll_interval};
-use super::status::{Question, Verdict, ask, ask_earlier_version};
+use super::status::{Question, Verdict, ask};
 
 /// Whether this node has a replica that it could back up. One that has not applied its own membership may be amid the
 /// entries of a restore.
@@ -37,8 +37,6 @@ struct Follower<'a> {
     store: &'a Store,
     /// The groups whose leaders make no backups, so that their logs would be kept for ever.
     without_backup: BTreeSet<GroupId>,
-    /// For each leader of 0.4.0: the entries that it is asked for next, and since when they wait.
-    earlier_versions: BTreeMap<MemberId, (Instant, Vec<u64>)>,
 }
 
 /// Keeps the logs of the groups that this node does not lead.
@@ -47,7 +45,6 @@ pub(super) async fn keep_logs(service: &Service, store: &Store, exchange: &Excha
         service,
         store,
         without_backup: BTreeSet::new(),
-        earlier_versions: BTreeMap::new(),
     };
     loop {
         for group in service.groups.ids() {
@@ -75,7 +72,7 @@ impl Follower<'_> {
     /// Learns the positions of the groups that have unconfirmed entries.
     async fn ask_leaders(&mut self, is_urgent: bool) {
         let (service, groups) = (self.service, &self.service.groups);
-        let (mut entries, mut leaders) = (Vec::new(), BTreeMap::<MemberId, Vec<GroupId>>::new());
+        let (mut entries, mut leaders) = (Vec::new(), BTreeSet::new());
         for group in groups.ids() {
             let applied = groups.view(group).applied_lower_bound();
             let position = self.store.with_backup_state(group, |state| state.position);
@@ -84,47 +81,22 @@ impl Follower<'_> {
                 && groups.is_local(group)
                 && position < Some(applied)
             {
-                leaders.entry(node).or_default().push(group);
+                leaders.insert(node);
             }
         }
-        self.earlier_versions.retain(|member, _| leaders.contains_key(member));
         let question = Question {
             entries,
             is_urgent,
             verified_within: None,
         };
-        let requests: Vec<_> = leaders.keys().map(|leader| ask(service, *leader, &question)).collect();
-        let responses = join_all(requests).await;
-        for ((leader, asked), response) in leaders.into_iter().zip(responses) {
-            if response.as_ref().is_err_and(|error| error.is_unknown_kind()) {
-                self.ask_earlier_version(leader, &asked, &question).await;
-            }
-            for answer in response.unwrap_or_default() {
+        let requests: Vec<_> = leaders.iter().map(|leader| ask(service, *leader, &question)).collect();
+        for answers in join_all(requests).await {
+            for answer in answers {
                 self.learn(answer.group, answer.position);
                 if answer.verdict == Verdict::Disabled {
                     self.without_backup.insert(answer.group);
                 }
             }
-        }
-    }
-
-    /// It starts a round for entries that it lacks, so it is asked only for those that are a round old.
-    async fn ask_earlier_version(&mut self, leader: MemberId, asked: &[GroupId], question: &Question) {
-        let waiting = self.earlier_versions.entry(leader);
-        let (since, entries) = waiting
-            .or_insert_with(|| (Instant::now(), question.entries.clone()))
-            .clone();
-        if !question.is_urgent && since.elapsed() < self.service.config.cold.record_every {
-            return;
-        }
-        let done = ask_earlier_version(self.service, leader, &entries)
-            .await
-            .unwrap_or_default();
-        for group in asked.iter().filter(|group| done.contains(group)) {
-            self.learn(*group, Some(entries[group.index()]));
-        }
-        if asked.iter().all(|group| done.contains(group)) {
-            self.earlier_versions.remove(&leader);
         }
     }
 

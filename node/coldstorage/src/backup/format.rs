@@ -192,8 +192,6 @@ fn parse_section_name(name: &str) -> Option<(GroupId, SectionContent)> {
 pub(super) struct FileBuilder {
     open: Vec<OpenSection>,
     bytes: u64,
-    /// Whether its sections are compressed, which requires log format 11.
-    pub(super) is_compressed: bool,
 }
 
 /// A section that is being filled.
@@ -250,10 +248,7 @@ impl FileBuilder {
         let (mut sections, mut data) = (Vec::new(), Vec::new());
         let mut encoder = Encoder::default();
         for open in self.open {
-            let encoded = match self.is_compressed {
-                true => section::encode_compressed(open.frames, &mut encoder),
-                false => section::encode_plain(open.frames),
-            };
+            let encoded = section::encode_compressed(open.frames, &mut encoder);
             sections.push(Section {
                 len: section::len_of(&encoded),
                 ..open.section

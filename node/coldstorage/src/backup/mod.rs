@@ -47,5 +47,5 @@ pub use on_demand::{BackupNowError, back_up_now, back_up_within};
 pub use period::retention_of;
 pub(crate) use retention::{GroupRetention, retained_from_now};
 pub use scrub::{BackupScrub, BackupScrubError, corrupt_backup, scrub_backup};
-pub use status::{answer_back_up, answer_backup_status};
+pub use status::answer_backup_status;
 pub(crate) use worker::{back_up_before_stop, back_up_groups};

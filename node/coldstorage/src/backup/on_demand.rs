@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use net::rt::{self, Instant};
 use node_dataplane::service::Service;
-use node_model::ids::{GroupId, MemberId, NodeId};
+use node_model::ids::{GroupId, MemberId};
 use node_raftstore::objects::{ObjectAudit, Store, StoreError};
 
 use super::exchange::Exchange;
 use super::findings::object_audit;
-use super::status::{Question, Verdict, answer, ask, ask_earlier_version};
+use super::status::{Answer, Question, Verdict, answer, ask};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -25,8 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(50);
 pub enum BackupNowError {
     #[error("this cluster has no backup; that requires `cold.backend = \"s3\"`, and `cold.record_every` above 0s")]
     Disabled,
-    #[error("node {0} runs an earlier version, which cannot back up on request; upgrade it")]
-    Unsupported(NodeId),
     #[error("group {0} has no leader")]
     NoLeader(GroupId),
     #[error("the backup of group {group} is not complete yet: {wait}")]
@@ -67,18 +65,12 @@ pub async fn back_up_within(service: &Service, timeout: Duration) -> Result<(), 
     let mut pending: BTreeMap<GroupId, String> = service.groups.ids().map(no_leader).collect();
     loop {
         question.verified_within = Some(began.elapsed());
-        let own = answer(service, &question).into_iter().map(|it| (it.group, it.verdict));
-        let mut verdicts = vec![(service.groups.member_id(), own.collect::<Vec<_>>())];
+        let mut answers = vec![(service.groups.member_id(), answer(service, &question))];
         let members: Vec<MemberId> = service.peers.known().into_keys().collect();
-        let requests: Vec<_> = members
-            .iter()
-            .map(|member| verdicts_of(service, *member, &question))
-            .collect();
-        for (member, response) in members.iter().zip(join_all(requests).await) {
-            verdicts.push((*member, response?));
-        }
-        for (member, verdicts) in verdicts {
-            for (group, verdict) in verdicts {
+        let requests: Vec<_> = members.iter().map(|member| ask(service, *member, &question)).collect();
+        answers.extend(members.iter().copied().zip(join_all(requests).await));
+        for (member, answers) in answers {
+            for Answer { group, verdict, .. } in answers {
                 let Some(wait) = pending.get_mut(&group) else { continue };
                 match verdict {
                     Verdict::Done => drop(pending.remove(&group)),
@@ -97,28 +89,6 @@ pub async fn back_up_within(service: &Service, timeout: Duration) -> Result<(), 
             return Err(BackupNowError::Incomplete { group, wait });
         }
         rt::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// The verdicts of another node. An unreachable one has none, and its groups elect other leaders.
-async fn verdicts_of(
-    service: &Service,
-    member: MemberId,
-    question: &Question,
-) -> Result<Vec<(GroupId, Verdict)>, BackupNowError> {
-    match ask(service, member, question).await {
-        Err(error) if error.is_unknown_kind() => {}
-        answers => {
-            let answers = answers.unwrap_or_default().into_iter();
-            return Ok(answers.map(|it| (it.group, it.verdict)).collect());
-        }
-    }
-    match ask_earlier_version(service, member, &question.entries).await {
-        Err(error) if error.is_unknown_kind() => Err(BackupNowError::Unsupported(member.node())),
-        done => {
-            let done = done.unwrap_or_default().into_iter();
-            Ok(done.map(|group| (group, Verdict::Done)).collect())
-        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! restorable period. The leader advances that before anything is deleted that an earlier time needs, so a restore
 //! can rely on it. A group without a record has only its latest backup.
 //!
-//! The length of the period is in the name of a second object, which earlier versions ignore.
+//! The length of the period is in the name of a second object.
 //!
 //! ```text
 //! CLUSTER/group-0003/retention-START-SEQUENCE
@@ -94,7 +94,7 @@ impl GroupRetention<'_> {
         StoredPeriod { start_ms, length }
     }
 
-    /// Begins the period. Every member must support it: earlier versions delete objects regardless.
+    /// Begins the period.
     pub(super) async fn begin(&self, start_ms: u64, length: Duration) -> Result<(), StoreError> {
         self.put_length(length).await?;
         self.put(Version { start_ms, sequence: 0 }, &Record::default())

@@ -39,14 +39,6 @@ struct Block {
     frame_len: FrameLen,
 }
 
-/// Encodes records, each given in pieces, as version 1.
-pub(super) fn encode_plain(records: Vec<Vec<Bytes>>) -> Vec<Bytes> {
-    let checksum = |pieces: &[Bytes]| pieces.iter().fold(0, |crc, piece| crc32c::crc32c_append(crc, piece));
-    let table = records.iter().map(|pieces| (len_of(pieces) as u32, checksum(pieces)));
-    let head = PLAIN.seal(&table.collect::<Vec<_>>());
-    std::iter::once(head).chain(records.into_iter().flatten()).collect()
-}
-
 /// Encodes records, each given in pieces, as version 2. CPU-bound.
 pub(super) fn encode_compressed(records: Vec<Vec<Bytes>>, encoder: &mut Encoder) -> Vec<Bytes> {
     let lens: Vec<u32> = records.iter().map(|pieces| len_of(pieces) as u32).collect();

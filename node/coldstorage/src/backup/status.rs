@@ -5,11 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::rt::Instant;
 use node_dataplane::service::Service;
-use node_membership::peer::{Message, NotExecuted, PeerError};
+use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, MemberId};
 use node_raftstore::objects::{ObjectAudit, Store};
 use node_raftstore::replication::Duty;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,35 +46,13 @@ pub(super) enum Verdict {
     Disabled,
 }
 
-/// Asks another node about the groups that it leads.
-pub(super) async fn ask(service: &Service, member: MemberId, question: &Question) -> Result<Vec<Answer>, PeerError> {
-    request(service, member, Message::BackupStatus, serde_json::json!(question)).await
-}
-
-/// Asks a node of 0.4.0 which of its groups have so many entries in their backup. It starts a round for the others.
-pub(super) async fn ask_earlier_version(
-    service: &Service,
-    member: MemberId,
-    entries: &[u64],
-) -> Result<Vec<GroupId>, PeerError> {
-    request(service, member, Message::BackUp, serde_json::json!(entries)).await
-}
-
-async fn request<T: DeserializeOwned>(
-    service: &Service,
-    member: MemberId,
-    message: Message,
-    payload: serde_json::Value,
-) -> Result<Vec<T>, PeerError> {
-    let payload = vec![Bytes::from(payload.to_string())];
+/// Asks another node about the groups that it leads. An unreachable one has no answers, and its groups elect other leaders.
+pub(super) async fn ask(service: &Service, member: MemberId, question: &Question) -> Vec<Answer> {
+    let payload = vec![Bytes::from(serde_json::json!(question).to_string())];
     let response = service
         .peers
-        .request(member, message, GroupId(0), payload, RESPONSE_TIMEOUT);
-    Ok(serde_json::from_slice(&response.await?).unwrap_or_default())
-}
-
-fn parse<T: DeserializeOwned>(payload: &[u8]) -> Result<T, NotExecuted> {
-    serde_json::from_slice(payload).map_err(|error| NotExecuted(format!("malformed backup request: {error}")))
+        .request(member, Message::BackupStatus, GroupId(0), payload, RESPONSE_TIMEOUT);
+    serde_json::from_slice(&response.await.unwrap_or_default()).unwrap_or_default()
 }
 
 /// Responds to [`Message::BackupStatus`].
@@ -83,26 +60,9 @@ fn parse<T: DeserializeOwned>(payload: &[u8]) -> Result<T, NotExecuted> {
 /// # Errors
 /// If the request is malformed.
 pub fn answer_backup_status(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
-    Ok(vec![
-        serde_json::json!(answer(service, &parse(payload)?)).to_string().into(),
-    ])
-}
-
-/// Responds to [`Message::BackUp`].
-///
-/// # Errors
-/// If the request is malformed.
-pub fn answer_back_up(service: &Service, payload: &[u8]) -> Result<Vec<Bytes>, NotExecuted> {
-    let question = Question {
-        entries: parse(payload)?,
-        is_urgent: true,
-        verified_within: None,
-    };
-    let done = answer(service, &question)
-        .into_iter()
-        .filter(|it| it.verdict == Verdict::Done);
-    let groups: Vec<GroupId> = done.map(|it| it.group).collect();
-    Ok(vec![serde_json::json!(groups).to_string().into()])
+    let question = serde_json::from_slice(payload);
+    let question = question.map_err(|error| NotExecuted(format!("malformed backup request: {error}")))?;
+    Ok(vec![serde_json::json!(answer(service, &question)).to_string().into()])
 }
 
 /// The answers for the groups that this node leads. Starts the work that the question asks for.

@@ -23,7 +23,6 @@ use net::rng::RngStream;
 use net::rt::{self, Either, Instant, Quantum};
 use node_dataplane::service::Service;
 use node_model::ids::GroupId;
-use node_model::stream::LOG_FORMAT_STORAGE;
 use node_raftstore::objects::{Packed, Put, Store, StoreError, upload_timeout};
 use node_raftstore::replication::{Duty, DutyRecorder};
 use rand::RngExt;
@@ -454,10 +453,9 @@ impl BackupWorker {
         file.bytes() >= most || (begins && !file.takes_another())
     }
 
-    async fn put(&mut self, cluster: u128, mut file: FileBuilder) -> Result<(), BackupError> {
+    async fn put(&mut self, cluster: u128, file: FileBuilder) -> Result<(), BackupError> {
         let bytes = file.bytes();
         let timeout = upload_timeout(bytes);
-        file.is_compressed = self.service.membership.log_format() >= LOG_FORMAT_STORAGE;
         let Some((packed, head)) = rt::blocking(move || file.packed(cluster)).await? else {
             return Ok(());
         };

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use net::rt::{self, Instant, Quantum};
 use node_dataplane::service::{Service, expect_outcome};
 use node_model::ids::GroupId;
-use node_model::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome, StreamName, Tiered, TieredRun};
+use node_model::stream::{Command, Op, Outcome, StreamName, Tiered, TieredRun};
 use node_raftstore::objects::{ObjectBuilder, Put, Store, StoreError, key_of, upload_timeout};
 use node_raftstore::replication::{Duty, DutyRecorder, FilledObjects, Leader, ProposeError, TieringLimits};
 
@@ -185,9 +185,7 @@ impl GroupRound<'_> {
         if let Some(node) = self.service.membership.member_without_store(&reachable, has_objects) {
             return Err(TieringError::MemberWithoutStore(node));
         }
-        if self.service.membership.log_format() >= LOG_FORMAT_STORAGE {
-            builder = rt::blocking(move || builder.compressed()).await?;
-        }
+        builder = rt::blocking(move || builder.compressed()).await?;
         let bytes = builder.bytes();
         let until = Instant::now() + upload_timeout(bytes);
         let (name, run_lists) = loop {

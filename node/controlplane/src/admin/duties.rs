@@ -10,7 +10,7 @@ use net::rt::Instant;
 use node_dataplane::admin_api::DutyReport;
 use node_dataplane::service::Service;
 use node_model::ids::GroupId;
-use node_model::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
+use node_model::stream::{StreamName, group_of};
 use node_raftstore::replication::Duty;
 
 use super::exposition::{self, Metric, Samples, metric_table};
@@ -101,10 +101,7 @@ fn responsibilities(service: &Service) -> BTreeMap<(Duty, Option<GroupId>), Dura
             Duty::Audit | Duty::Tiering | Duty::Collection => has_store,
             Duty::Compaction | Duty::Joining => true,
             Duty::Scrub => config.journal.scrub_rate > 0,
-            Duty::Erasure => {
-                led.contains(&group_of(&StreamName::erasure(), groups.count()))
-                    && service.membership.log_format() >= LOG_FORMAT_STORAGE
-            }
+            Duty::Erasure => led.contains(&group_of(&StreamName::erasure(), groups.count())),
         };
         if is_enabled && duty.is_per_group() {
             periods.extend(led.iter().map(|group| ((duty, Some(*group)), duty.period(config))));

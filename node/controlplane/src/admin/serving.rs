@@ -97,14 +97,10 @@ fn cut_off(facts: &Facts) -> Option<String> {
     let reached = facts.groups_where(|group| group.contact == Contact::Reached);
     let is_electing = |group: &GroupFacts| group.contact == Contact::Interrupted && has_responding_quorum(group);
     let serves_nothing = reached.is_empty() && !facts.groups.iter().any(is_electing);
-    let serves_more = |reach: &Option<Reach>| match reach {
-        // If each node lacks another group, all stay ready: otherwise no request would be served at all.
-        Some(reach) => {
-            !reach.confirmed.is_disjoint(&unreachable)
-                && (serves_nothing || reach.takes_clients && reach.unreachable.is_disjoint(&reached))
-        }
-        // An earlier version is ready only while it serves every group.
-        None => facts.groups.iter().all(has_responding_quorum),
+    // If each node lacks another group, all stay ready: otherwise no request would be served at all.
+    let serves_more = |reach: &Reach| {
+        !reach.confirmed.is_disjoint(&unreachable)
+            && (serves_nothing || reach.takes_clients && reach.unreachable.is_disjoint(&reached))
     };
     if let Some((peer, _)) = facts.peer_reach.iter().find(|(_, reach)| serves_more(reach)) {
         DecisionRow::ReadinessPeerServesMore.record();
@@ -211,18 +207,13 @@ mod tests {
                 unreachable: unreachable.iter().copied().map(GroupId).collect(),
                 takes_clients: true,
             };
-            let peers = peers.chars().map(|peer| (member(peer), Some(reach.clone())));
+            let peers = peers.chars().map(|peer| (member(peer), reach.clone()));
             self.peer_reach.extend(peers);
             self
         }
 
-        fn with_earlier(mut self, peers: &str) -> Self {
-            self.peer_reach.extend(peers.chars().map(|peer| (member(peer), None)));
-            self
-        }
-
         fn with_unready_peers(mut self) -> Self {
-            for reach in self.peer_reach.values_mut().flatten() {
+            for reach in self.peer_reach.values_mut() {
                 reach.takes_clients = false;
             }
             self
@@ -242,7 +233,6 @@ mod tests {
             ("partial outage", node("123 134!").with("2", &[], &[1])),
             ("partial outage, election", node("123? 134!").with("2", &[], &[1])),
             ("partial outage, restarted", node("123 134!s !s").with("2", &[], &[1])),
-            ("partial outage, earlier peer", node("123 134!").with_earlier("2")),
             ("connected quorums without leaders", node("123!").with("2", &[], &[0])),
             ("each lacks another group", node("123 134!").with("3", &[1], &[0])),
             (
@@ -287,7 +277,6 @@ mod tests {
                 more,
             ),
             ("the same, election", node("234! 234? 234").with("34", &[0], &[]), more),
-            ("the same, earlier peers", node("234! 234").with_earlier("34"), more),
             (
                 "voter without a leader's link",
                 node("123! 123").with("3", &[0], &[]),

@@ -86,18 +86,6 @@ pub enum Infeasible {
         /// How many active nodes would remain.
         remaining: usize,
     },
-    /// This node may run a version without membership changes.
-    #[error(
-        "node {0} has not reported a version that supports membership changes; upgrade all nodes first. If its disk is lost, start it \
-         with an empty data directory, or remove it with --lost"
-    )]
-    Unsupported(NodeId),
-    /// A node may run a version without placement.
-    #[error(
-        "not every node has reported a version that supports replica placement; upgrade and start all nodes, and remove \
-         `raft.log_format`"
-    )]
-    PlacementUnsupported,
     /// A replica would fill a disk.
     #[error(
         "node {node} would have to store group {group} ({bytes} bytes), but has too little free disk space; free space or add a node \

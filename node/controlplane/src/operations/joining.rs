@@ -12,7 +12,6 @@ use node_membership::cluster::{
     roster::{JoiningNode, Roster},
 };
 use node_model::ids::NodeId;
-use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::{AdminRequest, OperationState, Operations};
 
@@ -64,19 +63,11 @@ impl Operations {
         let requests = membership.join_requests().into_iter();
         let mut fit =
             requests.filter_map(|(number, (request, is_fit))| is_fit.then_some((number, request.joining_node)));
-        fit.find(|(number, joining_node)| {
-            let is_new = match roster {
-                Some(roster) => {
-                    !roster.nodes.contains_key(number)
-                        && roster.nodes.values().all(|node| node.data != joining_node.data)
-                }
-                None => !membership.status().members.contains(number),
-            };
-            let is_supported = match roster.and_then(|roster| roster.placement.as_ref()) {
-                Some(_) => joining_node.log_format >= LOG_FORMAT_PLACEMENT,
-                None => joining_node.profile.role.is_storage() || membership.supports_placement(),
-            };
-            is_new && is_supported
+        fit.find(|(number, joining_node)| match roster {
+            Some(roster) => {
+                !roster.nodes.contains_key(number) && roster.nodes.values().all(|node| node.data != joining_node.data)
+            }
+            None => !membership.status().members.contains(number),
         })
     }
 
@@ -98,7 +89,7 @@ impl Operations {
     pub(super) async fn add_joining_node(&self, roster: Option<&Roster>) {
         let is_busy =
             roster.is_some_and(|roster| roster.open().is_some() && self.superseded_addition(roster).is_none());
-        if is_busy || !self.service.membership.supports_membership_changes() {
+        if is_busy {
             return;
         }
         let Some((node, joining_node)) = self.next_joining_node(roster) else {

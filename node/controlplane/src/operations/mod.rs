@@ -47,7 +47,6 @@ use net::serve::Shutdown;
 use node_dataplane::service::Service;
 use node_membership::cluster::roster::Roster;
 use node_model::ids::{GroupId, MemberId, NodeId};
-use node_model::stream::LOG_FORMAT_PLACEMENT;
 use node_raftstore::replication::{Leader, MembersStatus, WantedMembers};
 
 pub use erasure::{ErasureError, Erasures};
@@ -269,13 +268,13 @@ impl Operations {
     async fn announce(&self, roster: Option<&Roster>) {
         let (config, membership) = (&self.service.config, &self.service.membership);
         let (number, address) = (config.server.node_id, config.advertised());
-        // Earlier versions would drop it from the roster.
-        let profile = (membership.log_format() >= LOG_FORMAT_PLACEMENT).then(|| membership.profile());
-        let is_special = profile.as_ref().is_some_and(|profile| !profile.role.is_storage());
+        let profile = membership.profile();
+        let is_special = !profile.role.is_storage();
         let has_changed = match roster {
-            Some(roster) => roster.nodes.get(&number).is_some_and(|node| {
-                node.address != address || profile.as_ref().is_some_and(|profile| *profile != node.profile)
-            }),
+            Some(roster) => roster
+                .nodes
+                .get(&number)
+                .is_some_and(|node| node.address != address || node.profile != profile),
             // The first roster of a cluster without a layout has storage nodes only.
             None => is_special && membership.member_id().epoch() == 0 && !membership.has_layout(),
         };
@@ -287,8 +286,8 @@ impl Operations {
                 return Ok(());
             };
             address.clone_into(&mut node.address);
-            if let Some(profile) = profile.as_ref().filter(|profile| **profile != node.profile) {
-                node.profile.clone_from(profile);
+            if node.profile != profile {
+                node.profile.clone_from(&profile);
                 roster.set_balancing(true);
             }
             if is_special { self.place(roster) } else { Ok(()) }

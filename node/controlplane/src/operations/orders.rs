@@ -1,6 +1,5 @@
 //! What an operator may order, and how far it is.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -13,7 +12,6 @@ use node_membership::cluster::{
     roster::{AdminRequest, AdminRequestError, JoiningNode, OperationState, Role, Roster},
 };
 use node_model::ids::{MemberId, NodeId};
-use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::{
     Operations,
@@ -76,18 +74,7 @@ impl Operations {
         order: &AdminRequest,
         joining_node: Option<JoiningNode>,
     ) -> Result<u64, AdminRequestRefused> {
-        let is_outdated = joining_node
-            .as_ref()
-            .is_some_and(|it| it.log_format < LOG_FORMAT_PLACEMENT);
         let is_special = joining_node.as_ref().is_some_and(|it| !it.profile.role.is_storage());
-        let may_place = self.service.membership.supports_placement() && !is_outdated;
-        let needs_support = match roster.placement {
-            Some(_) => is_outdated,
-            None => is_special || matches!(order, AdminRequest::Move { .. } | AdminRequest::Set { .. }),
-        };
-        if needs_support && !may_place {
-            return Err(Infeasible::PlacementUnsupported.into());
-        }
         if matches!(order, AdminRequest::Move { .. }) {
             self.place(roster)?;
         }
@@ -97,7 +84,7 @@ impl Operations {
             order,
             AdminRequest::Add { .. } | AdminRequest::Remove { .. } | AdminRequest::Set { .. }
         );
-        if may_place && (changes_size || is_special) && roster.needs_placement() {
+        if (changes_size || is_special) && roster.needs_placement() {
             self.place(roster)?;
         }
         Ok(number)
@@ -213,8 +200,7 @@ impl Operations {
             AdminRequest::Transfer { .. } if roster.nodes.get(&node).is_some_and(|node| node.role != Role::Active) => {
                 return Err(Infeasible::Inactive(node));
             }
-            AdminRequest::Remove { lost: true, .. } => {}
-            _ => self.check_versions(roster, order, &reachable)?,
+            _ => {}
         }
         // Each group is checked by itself then.
         if roster.placement.is_some() {
@@ -236,35 +222,6 @@ impl Operations {
             });
         }
         Ok(())
-    }
-
-    /// Refuses an order while a node may run a version that can't change members.
-    fn check_versions(
-        &self,
-        roster: &Roster,
-        order: &AdminRequest,
-        reachable: &BTreeSet<MemberId>,
-    ) -> Result<(), Infeasible> {
-        let membership = &self.service.membership;
-        if membership.supports_membership_changes() {
-            return Ok(());
-        }
-        let mut unknown = membership.nodes_without_membership_changes();
-        if let AdminRequest::Replace { node } = order {
-            // A lost directory never says what it reads. If several are lost, each replacement would wait for the others.
-            let joining_nodes = membership.joining_nodes();
-            let is_away = |number| {
-                roster
-                    .nodes
-                    .get(&number)
-                    .is_none_or(|it| !reachable.contains(&it.member))
-            };
-            unknown.retain(|number| number != node && !(joining_nodes.contains_key(number) && is_away(*number)));
-        }
-        match unknown.first() {
-            None => Ok(()),
-            Some(node) => Err(Infeasible::Unsupported(*node)),
-        }
     }
 
     /// The directory that a node has now, if it is not the one on the roster.

@@ -85,7 +85,6 @@ impl Scrubs {
     }
 
     async fn of_peer(&self, member: MemberId, start: Option<ScrubScope>) -> ScrubState {
-        // Earlier versions read only the first byte.
         let flags = [start.is_some(), start == Some(ScrubScope::Everything)];
         let payload = vec![Bytes::copy_from_slice(&flags.map(u8::from))];
         match self
@@ -97,7 +96,6 @@ impl Scrubs {
             Ok(state) => serde_json::from_slice(&state).unwrap_or_else(|error| ScrubState::Failed {
                 error: format!("malformed response: {error}"),
             }),
-            Err(error) if error.is_unknown_kind() => ScrubState::Unsupported,
             Err(error) => ScrubState::Unreachable {
                 error: error.to_string(),
             },

@@ -1,4 +1,4 @@
-//! Where the roster is stored: in the [`Register`] `__ds/cluster`, whose path clients cannot name. Earlier versions replicate it, too.
+//! Where the roster is stored: in the [`Register`] `__ds/cluster`, whose path clients cannot name.
 
 use std::sync::Arc;
 

@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, MutexGuard};
 const LOCKS_PER_GROUP: u32 = 13;
 
 /// Makes an import conditional. The state machine ignores this option of an import, so it reaches the leader without a
-/// new log format. A leader of version 0.5.0 ignores it too.
+/// new log format.
 pub fn make_conditional(import: &mut Command) {
     debug_assert!(matches!(import.op, Op::Import(_)), "it would make a producer transient");
     import.options.lifecycle.is_transient = true;

@@ -95,9 +95,6 @@ pub enum ReadError {
         /// The stream's token.
         current: IncarnationToken,
     },
-    /// The read needs commit times, which the group does not store yet.
-    #[error("not all nodes of the cluster are upgraded")]
-    UpgradeUnfinished,
     /// No majority confirmed the newest state, or no replica responded, before the deadline.
     #[error("linearizable read failed: {because}")]
     Unavailable {
@@ -136,7 +133,7 @@ impl ReadError {
             | Self::InsideMessage { token, .. }
             | Self::BeforeBelowOffset { token }
             | Self::IncarnationMismatch { current: token } => Some(*token),
-            Self::NotFound | Self::Gone | Self::UpgradeUnfinished | Self::Unavailable { .. } | Self::Failed(_) => None,
+            Self::NotFound | Self::Gone | Self::Unavailable { .. } | Self::Failed(_) => None,
         }
     }
 

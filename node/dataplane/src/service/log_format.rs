@@ -20,14 +20,6 @@ pub struct UpgradeUnfinished;
 /// # Errors
 /// If it does not within [`TIMEOUT`].
 pub async fn wait_for(membership: &ClusterMembership, log_format: u8) -> Result<(), UpgradeUnfinished> {
-    if membership.log_format() >= log_format {
-        return Ok(());
-    }
-    // Boxed to keep the future of every write small.
-    Box::pin(poll(membership, log_format)).await
-}
-
-async fn poll(membership: &ClusterMembership, log_format: u8) -> Result<(), UpgradeUnfinished> {
     let deadline = Instant::now() + TIMEOUT;
     while membership.log_format() < log_format {
         if Instant::now() >= deadline {

@@ -87,7 +87,7 @@ use std::sync::Arc;
 use net::{clock::Clock, encryption::Encryption, entropy::Entropy, rt::Instant, serve::Shutdown};
 use node_membership::cluster::{ClusterMembership, MembershipStatus};
 use node_membership::peer::{PeerStatus, Peers};
-use node_model::stream::{Append, Command, LOG_FORMAT_SEQUENCED, Op, Outcome, SequenceHeaders, group_of};
+use node_model::stream::{Append, Command, Op, Outcome, group_of};
 use node_policy::access::Access;
 use node_policy::config::{Config, WriteRouting};
 use node_raftstore::objects;
@@ -102,7 +102,6 @@ use buckets::{Buckets, Missing};
 use fitness::FitnessMonitor;
 use forks::Forks;
 use leaders::Leaders;
-use log_format::UpgradeUnfinished;
 use mirror::Mirrors;
 use quotas::Quotas;
 use reader::Reader;
@@ -279,23 +278,6 @@ impl Service {
             Op::KeepAlive | Op::Import(_) => Box::pin(self.writer.repeat(command.clone(), deadline)).await.0,
             _ => self.writer.write_routed(command, routing, deadline).await,
         }
-    }
-
-    /// The sequence headers that apply to a create. They are ignored unless it `appends` data or closes the stream, because the
-    /// first append is then still to come.
-    ///
-    /// # Errors
-    /// If they apply, and some member cannot read a create that has them.
-    pub async fn create_sequence(
-        &self,
-        sequence: SequenceHeaders,
-        appends: bool,
-    ) -> Result<SequenceHeaders, UpgradeUnfinished> {
-        if !appends || sequence.is_empty() {
-            return Ok(SequenceHeaders::default());
-        }
-        log_format::wait_for(&self.membership, LOG_FORMAT_SEQUENCED).await?;
-        Ok(sequence)
     }
 
     pub fn status(&self) -> NodeStatus {

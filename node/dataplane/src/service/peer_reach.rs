@@ -41,13 +41,10 @@ impl Leaders {
     }
 
     /// `None`: the peer did not respond.
-    async fn ask_reach(&self, peer: MemberId, groups: &[GroupId]) -> Option<Option<Reach>> {
+    async fn ask_reach(&self, peer: MemberId, groups: &[GroupId]) -> Option<Reach> {
         let payload = vec![serde_json::to_vec(groups).ok()?.into()];
         let timeout = self.confirmation_timeout();
         let response = self.peers.request(peer, Message::Reach, GroupId(0), payload, timeout);
-        match response.await {
-            Ok(reach) => serde_json::from_slice(&reach).ok().map(Some),
-            Err(error) => error.is_unknown_kind().then_some(None),
-        }
+        serde_json::from_slice(&response.await.ok()?).ok()
     }
 }

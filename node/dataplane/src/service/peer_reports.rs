@@ -21,8 +21,8 @@ pub struct Reach {
     pub takes_clients: bool,
 }
 
-/// The peers that responded to the last poll. `None`: its version does not know that message.
-pub type PeerReach = BTreeMap<MemberId, Option<Reach>>;
+/// The peers that responded to the last poll.
+pub type PeerReach = BTreeMap<MemberId, Reach>;
 
 /// The result of the last poll; empty while every group is reachable.
 #[derive(Default)]

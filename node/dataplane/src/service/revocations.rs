@@ -24,7 +24,7 @@ use net::rt::{self, Instant};
 use node_membership::cluster::ClusterMembership;
 use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, NodeId};
-use node_model::stream::{LOG_FORMAT_STORAGE, Outcome, StreamName, group_of};
+use node_model::stream::{Outcome, StreamName, group_of};
 use node_policy::access::{Access, Digest, Revoked};
 use node_policy::config::WriteRouting;
 use node_raftstore::replication::GroupView;
@@ -34,7 +34,6 @@ use tokio::sync::{Mutex, Notify};
 use super::{
     ReadError, WriteError,
     buckets::{Buckets, Missing},
-    log_format::{self, UpgradeUnfinished},
     reader::Reader,
     register::{Register, Update},
     write::Writer,
@@ -63,8 +62,6 @@ pub enum RevocationError {
     LastAdmin,
     #[error("the limit of {REVOKED_MAX} revocations is reached: remove the token from the rule files instead")]
     Full,
-    #[error("{0}, so some would still accept the token: remove it from the rule files instead")]
-    Upgrade(#[from] UpgradeUnfinished),
     #[error("the stored revocations are corrupt: {0}")]
     Corrupt(#[from] serde_json::Error),
     #[error(transparent)]
@@ -213,7 +210,6 @@ impl Revocations {
     /// # Errors
     /// See [`RevocationError`].
     pub async fn revoke(&self, token: Digest, deadline: Instant) -> Result<Vec<NodeId>, RevocationError> {
-        log_format::wait_for(&self.membership, LOG_FORMAT_STORAGE).await?;
         self.store(Some(token), deadline).await?;
         debug_assert!(
             self.access.revoked().contains(&token),
@@ -388,8 +384,7 @@ impl Revocations {
                     Ok(lacking) => serde_json::from_slice(&lacking)
                         .map(|lacking: Revoked| self.access.revoke(&lacking))
                         .is_ok(),
-                    // No token can be revoked while a member runs an earlier version.
-                    Err(error) => error.is_unknown_kind(),
+                    Err(_) => false,
                 };
                 (member.node(), has_responded)
             }

@@ -11,10 +11,7 @@ use bytes::Bytes;
 use net::rt::{self, Instant, Mutex, MutexGuard};
 use node_membership::cluster::ClusterMembership;
 use node_model::ids::GroupId;
-use node_model::stream::{
-    Command, ExternalBody, FrameLen, LOG_FORMAT_EXTERNAL_BODY, LOG_FORMAT_STORAGE, NEW_INCARNATION, Op, Outcome,
-    PIECE_BYTES, SnapshotOp,
-};
+use node_model::stream::{Command, ExternalBody, FrameLen, NEW_INCARNATION, Op, Outcome, PIECE_BYTES, SnapshotOp};
 use node_policy::config::Config;
 use node_raftstore::objects::{Directory, Name, Names, Packed, Put, RunEntry, Store, count, frame::Encoder, key_of};
 use node_raftstore::replication::ProposeError;
@@ -91,9 +88,6 @@ impl Uploads {
         if self.broken_until().is_some_and(|until| Instant::now() < until) {
             return None;
         }
-        if self.membership.log_format() < LOG_FORMAT_EXTERNAL_BODY {
-            return None;
-        }
         let without_store = self
             .membership
             .member_without_store(&leaders.reachable(), groups.has_objects());
@@ -121,8 +115,8 @@ impl Uploads {
             _ => return None,
         };
         let until = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 2;
-        let (body, compresses) = (command.body.clone(), self.membership.log_format() >= LOG_FORMAT_STORAGE);
-        let encoding = rt::blocking(move || (pieces(&body), stored_form(body, compresses)));
+        let body = command.body.clone();
+        let encoding = rt::blocking(move || (pieces(&body), stored_form(body)));
         let (pieces, (data, frame_lens)) = encoding.await.ok()?;
         loop {
             let name = self.names.open(group, term)?;
@@ -166,14 +160,12 @@ fn pieces(body: &[u8]) -> Vec<(u32, u32)> {
 }
 
 /// The bytes to upload for a body, and its [`ExternalBody::frame_lens`].
-fn stored_form(body: Bytes, compresses: bool) -> (Vec<Bytes>, Vec<FrameLen>) {
-    if compresses {
-        let mut encoder = Encoder::default();
-        let mut data: Vec<Bytes> = body.chunks(PIECE_BYTES).map(|piece| body.slice_ref(piece)).collect();
-        let frame_lens: Vec<FrameLen> = data.iter_mut().map(|piece| encoder.replace(piece)).collect();
-        if frame_lens.iter().any(Option::is_some) {
-            return (data, frame_lens);
-        }
+fn stored_form(body: Bytes) -> (Vec<Bytes>, Vec<FrameLen>) {
+    let mut encoder = Encoder::default();
+    let mut data: Vec<Bytes> = body.chunks(PIECE_BYTES).map(|piece| body.slice_ref(piece)).collect();
+    let frame_lens: Vec<FrameLen> = data.iter_mut().map(|piece| encoder.replace(piece)).collect();
+    if frame_lens.iter().any(Option::is_some) {
+        return (data, frame_lens);
     }
     (vec![body], Vec::new())
 }

@@ -19,9 +19,7 @@ use net::rt::{self, Instant};
 use node_membership::cluster::ClusterMembership;
 use node_membership::peer::NotExecuted;
 use node_model::ids::{GroupId, MemberId};
-use node_model::stream::{
-    Command, EvictProducer, LOG_FORMAT_ENDINGS, LOG_FORMAT_SEQUENCED, Op, Outcome, Refusal, RequestId, group_of,
-};
+use node_model::stream::{Command, EvictProducer, Op, Outcome, Refusal, RequestId, group_of};
 use node_policy::config::WriteRouting;
 use node_raftstore::replication::{Leader, ProposeError};
 
@@ -68,15 +66,13 @@ impl Writer {
         self.early.count()
     }
 
-    /// Lets a create or a close be retried after an unknown outcome, if the log format allows it. A deletion is never
+    /// Lets a create or a close be retried after an unknown outcome. A deletion is never
     /// retried: its id makes the group record it, even for a fork or a stream from an earlier log format.
     pub(super) fn assign_request_id(&self, group: GroupId, command: &mut Command) {
-        if self.membership.log_format() >= LOG_FORMAT_ENDINGS {
-            command.options.lifecycle.request = Some(RequestId {
-                nonce: NonZeroU64::MIN | u64::from_le_bytes(self.entropy.bytes()),
-                first_index: self.leaders.groups.committed_lower_bound(group),
-            });
-        }
+        command.options.lifecycle.request = Some(RequestId {
+            nonce: NonZeroU64::MIN | u64::from_le_bytes(self.entropy.bytes()),
+            first_index: self.leaders.groups.committed_lower_bound(group),
+        });
     }
 
     /// Carries a command to the leader of its stream's group.
@@ -112,7 +108,7 @@ impl Writer {
         loop {
             let outcome = self.write_routed(&mut command.clone(), routing, deadline).await?;
             let is_full = outcome == Outcome::Refused(Refusal::TooManyProducers);
-            if !is_full || self.membership.log_format() < LOG_FORMAT_SEQUENCED || Instant::now() >= deadline {
+            if !is_full || Instant::now() >= deadline {
                 return Ok(outcome);
             }
             // An eviction is final, so one node with a short setting must not decide it.
@@ -197,7 +193,7 @@ impl Writer {
             if policy.skip_earlier_deletion(&attempt, command) {
                 continue;
             }
-            let because = match policy.decide(attempt, self.membership.log_format(), Instant::now()) {
+            let because = match policy.decide(attempt, Instant::now()) {
                 Decision::Finish(result) => return result,
                 Decision::Retry { because } => because,
             };
@@ -314,13 +310,11 @@ impl Writer {
         let deadline = began + leaders.config.http.request_deadline.saturating_sub(RESPONSE_MARGIN);
         let reachable = leaders.confirm_reachable(group, began, deadline).await;
         reachable.map_err(|error| NotExecuted(error.to_string()))?;
-        // The sender of a command may learn of a negotiated format before this node does.
-        let log_format = self.membership.log_format().max(command.log_format());
         let attempt = self.propose(group, &command, deadline).await;
         if let Err(AttemptError::Failed(WriteError::Unknown { because })) = &attempt {
             tracing::debug!(group = group.0, because, "outcome of forwarded write is unknown");
         }
-        forward::encode_response(log_format, attempt)
+        forward::encode_response(attempt)
     }
 
     /// Writes a command that may be applied twice without harm, again and again until its outcome is known. Says besides whether the

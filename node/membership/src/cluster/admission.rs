@@ -117,7 +117,6 @@ impl ClusterMembership {
                 address: hello.advertise.clone(),
                 replaces: extension.replaces,
                 profile: extension.profile.clone(),
-                log_format: supported,
             },
             conflict: outdated
                 .or(unauthenticated)

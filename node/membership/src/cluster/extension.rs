@@ -26,6 +26,9 @@ pub(super) struct HelloExtension {
     /// The sender's settings, which are compared: see `shared_settings`.
     #[serde(rename = "shared")]
     pub(super) settings: SharedSettings,
+    /// The sender's release, from 0.7.0 on: see `release`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) release: Option<String>,
     /// The sender's current start: see `starts`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) start: Option<Start>,
@@ -38,7 +41,7 @@ pub(super) struct HelloExtension {
     /// The sender's object store: see `object_stores`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) store: Option<StoreName>,
-    /// Whether the mark of the sender's start is in its object store. Absent from earlier versions, which put none.
+    /// Whether the mark of the sender's start is in its object store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) is_marked: Option<bool>,
     /// From a node that belongs to no cluster, the addresses of those that have shown it that the cluster exists: see `witnesses`.
@@ -70,7 +73,7 @@ impl HelloExtension {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// What a peer sent; empty if it is of an older version, or the JSON is invalid.
+    /// What a peer sent; empty if the JSON is invalid.
     pub(super) fn from_bytes(bytes: &[u8]) -> Self {
         serde_json::from_slice(bytes).unwrap_or_default()
     }

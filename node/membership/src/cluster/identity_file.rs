@@ -9,7 +9,7 @@ use std::{
 };
 
 use node_model::ids::{GroupId, MemberId, NodeId};
-use node_model::stream::{LOG_FORMAT, LOG_FORMAT_ATTEMPTS};
+use node_model::stream::LOG_FORMAT;
 use node_policy::config::GROUPS_DEFAULT;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
@@ -18,6 +18,8 @@ use super::{
     MembershipSettings,
     layout::Layout,
     rejection::Rejection,
+    release::TooOld,
+    stored::identity_version,
     text_file::{LENGTH_MAX, TextFile, Unreadable, write_new},
 };
 use crate::identity::{BootstrapRecord, Hello, LogFormats, Restore, RestorePlan, RestoredCluster, UniqueId};
@@ -28,7 +30,7 @@ pub(super) const FILE: TextFile = TextFile {
     name: NAME,
     new_name: "identity.new",
     magic: "holdfast identity ",
-    version: file_version(LOG_FORMAT),
+    version: identity_version(LOG_FORMAT),
 };
 /// The name of the file in a directory that must not be started again. Older programs, which do not know this name,
 /// report it missing.
@@ -39,15 +41,6 @@ pub(super) const STOP_REASON: &str = "stopped";
 pub(super) const JOURNAL: &str = "journal";
 /// The folder in which a recovery writes the journal that replaces a damaged one.
 pub const NEW_JOURNAL: &str = "damaged/new-journal";
-
-/// The version of the file rises with the log format, although its fields stay the same. Earlier binaries do not check
-/// the field `log_format`, and would otherwise serve a directory whose rows they cannot read.
-const fn file_version(log_format: u8) -> u32 {
-    match log_format.checked_sub(LOG_FORMAT_ATTEMPTS) {
-        Some(later) => 2 + later as u32,
-        None => 1,
-    }
-}
 
 /// The content of the file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +67,7 @@ pub(super) struct Identity {
     /// Present if that is a clone, or a restore to an earlier time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) restore_plan: Option<RestorePlan>,
-    /// The newest log format that every member reads; absent while that is the first.
+    /// The newest log format that every member reads; absent until they have agreed on one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_format: Option<u8>,
     /// What becomes of damaged data; see `quarantine`.
@@ -168,6 +161,9 @@ pub enum IdentityError {
     /// The responses of other nodes forbid its use.
     #[error(transparent)]
     Rejected(Rejection),
+    /// A running member is of a release that this one cannot work beside.
+    #[error("{0}. This data directory is unchanged, so the earlier binary can still start with it")]
+    TooOld(TooOld),
     /// The startup decided on a step that is impossible in its stage.
     #[error("internal error: unexpected startup step {0}")]
     UnexpectedStep(String),
@@ -327,7 +323,7 @@ impl Identity {
     /// The file in the version that its log format requires.
     fn file(&self) -> TextFile {
         TextFile {
-            version: self.log_format.map_or(1, file_version),
+            version: self.log_format.map_or(1, identity_version),
             ..FILE
         }
     }

@@ -106,19 +106,20 @@ impl ClusterMembership {
     /// address.
     ///
     /// # Errors
-    /// When the directory is the copy of a running node's, or would become a second cluster of its name.
+    /// When the directory is the copy of a running node's, would become a second cluster of its name, or
+    /// a running member is too old.
     pub async fn check_before_opening(&self) -> Result<(), IdentityError> {
         let mut responses = Responses::default();
         loop {
             match self.next_step(Data::Unopened, &responses) {
-                Step::Open => return Ok(()),
+                Step::Open => return self.check_running_members().await.map_err(IdentityError::TooOld),
                 Step::Ask(addresses) => responses.asked = Some(self.probe_all(addresses).await),
                 step => return Err(refusal(step)),
             }
         }
     }
 
-    async fn probe_all(&self, addresses: BTreeSet<String>) -> BTreeMap<String, Result<Peer, String>> {
+    pub(super) async fn probe_all(&self, addresses: BTreeSet<String>) -> BTreeMap<String, Result<Peer, String>> {
         let responses = join_all(addresses.iter().map(|address| self.probe(address))).await;
         addresses.into_iter().zip(responses).collect()
     }

@@ -4,16 +4,15 @@
 //! tells in its handshake up to which format it reads. A newer format is used only when every member has told that it
 //! reads it. This is never undone, since such commands are in the logs by then; so each member stores the agreed
 //! format.
+//!
+//! Members that do not read the oldest format that this program writes are [rejected](super::release), so that one is
+//! used without an agreement. It counts as agreed only like any other, which lets a mistaken upgrade be undone.
 
 use std::collections::BTreeMap;
 
 use node_model::ids::MemberId;
 
-use crate::identity::{FIRST_FORMAT, LogFormats};
-
-/// The first format whose readers support membership changes. No command depends on it: the handshake has no list of capabilities, and
-/// this format came with the same release.
-pub(super) const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
+use crate::identity::LogFormats;
 
 /// The formats of the members, as far as this node knows.
 #[derive(Debug)]
@@ -28,7 +27,7 @@ pub(super) struct FormatAgreement {
 impl FormatAgreement {
     /// For a node that reads up to the format `supported` and has stored that `agreed` was agreed on.
     pub(super) fn new(supported: u8, agreed: Option<u8>) -> Self {
-        let agreed = agreed.unwrap_or(FIRST_FORMAT);
+        let agreed = agreed.unwrap_or_default();
         Self {
             mine: LogFormats { supported, agreed },
             supported: BTreeMap::new(),
@@ -48,25 +47,13 @@ impl FormatAgreement {
         theirs.supported >= self.mine.agreed
     }
 
-    /// Whether another member is known to read a format.
-    pub(super) fn is_supported(&self, format: u8, member: MemberId) -> bool {
-        self.supported
-            .get(&member)
-            .is_some_and(|supported| *supported >= format)
-    }
-
-    /// Whether another member is known not to read a format.
-    pub(super) fn is_behind(&self, format: u8, member: MemberId) -> bool {
-        self.supported.contains_key(&member) && !self.is_supported(format, member)
-    }
-
     /// Given the members, of which this node is `me`: the agreed format if it has to be stored, also if another member has told it.
     pub(super) fn update(&mut self, me: MemberId, members: impl Iterator<Item = MemberId>) -> Option<u8> {
         let supported = |node| match node == me {
             true => self.mine.supported,
-            false => self.supported.get(&node).copied().unwrap_or(FIRST_FORMAT),
+            false => self.supported.get(&node).copied().unwrap_or_default(),
         };
-        let by_all = members.map(supported).min().unwrap_or(FIRST_FORMAT);
+        let by_all = members.map(supported).min().unwrap_or_default();
         self.mine.agreed = self.mine.agreed.max(by_all);
         // A node that was downgraded keeps a directory that it can open.
         let agreed = self.mine.agreed.min(self.mine.supported);
@@ -98,12 +85,6 @@ mod tests {
             agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
             None,
             "node 3 is not known"
-        );
-        agreement.note(MemberId(3), LogFormats::default());
-        assert_eq!(
-            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
-            None,
-            "node 3 is of an older version"
         );
         agreement.note(MemberId(3), formats(3, 1));
         assert_eq!(

@@ -15,6 +15,7 @@ use net::{
     rt::{self, Instant, Mutex, MutexGuard},
 };
 use node_model::ids::{MemberId, NodeId};
+use node_model::stream::LOG_FORMAT_MIN;
 use node_policy::config::{ACCESS_REQUIRED, Config, VOTERS_DEFAULT};
 use node_policy::decision_row::DecisionRow;
 use serde::Serialize;
@@ -27,9 +28,10 @@ use super::{
     identity_file::{Identity, IdentityError, is_rebuilding},
     join_requests::Admission,
     location::Location,
-    log_format::{FormatAgreement, LOG_FORMAT_MEMBERSHIP_CHANGES},
+    log_format::FormatAgreement,
     object_stores::StoreName,
     promises::Promises,
+    release::ReportedReleases,
     shared_settings::SharedSettings,
     starts::Starts,
     startup::{Data, Directory, Peer, Responses, Step, decide, row_of},
@@ -79,6 +81,7 @@ pub(super) struct Inner {
     replacing: Arc<tokio::sync::Mutex<()>>,
     observed: Mutex<Observed>,
     agreement: Mutex<FormatAgreement>,
+    pub(super) releases: ReportedReleases,
     promises: Mutex<Promises>,
     /// The promise that earlier starts may still be bound by.
     earlier_promise: Duration,
@@ -175,6 +178,7 @@ impl ClusterMembership {
         Ok(Self(Arc::new(Inner {
             disk,
             agreement: Mutex::new(FormatAgreement::new(settings.log_format, identity.log_format)),
+            releases: ReportedReleases::default(),
             promises: Mutex::default(),
             earlier_promise,
             settings,
@@ -388,32 +392,7 @@ impl ClusterMembership {
     /// The newest format of commands that may go into the log: every member reads it, this node included.
     pub fn log_format(&self) -> u8 {
         let formats = self.agreement().mine();
-        formats.agreed.min(formats.supported)
-    }
-
-    /// Whether every member supports membership changes.
-    pub fn supports_membership_changes(&self) -> bool {
-        self.log_format() >= LOG_FORMAT_MEMBERSHIP_CHANGES
-    }
-
-    /// The other nodes that are not known to support membership changes.
-    pub fn nodes_without_membership_changes(&self) -> Vec<NodeId> {
-        let members = self
-            .bootstrap_record()
-            .into_iter()
-            .flat_map(|record| record.members.into_keys());
-        let me = self.member_id();
-        let supports = |member| self.agreement().is_supported(LOG_FORMAT_MEMBERSHIP_CHANGES, member);
-        let others = members.filter(|member| *member != me && !supports(*member));
-        others.map(MemberId::node).collect()
-    }
-
-    /// The other nodes that have reported that they do not read a log format.
-    pub(crate) fn nodes_behind(&self, format: u8) -> Vec<NodeId> {
-        let record = self.bootstrap_record();
-        let members = record.into_iter().flat_map(|record| record.members.into_keys());
-        let behind = members.filter(|member| self.agreement().is_behind(format, *member));
-        behind.map(MemberId::node).collect()
+        formats.agreed.min(formats.supported).max(LOG_FORMAT_MIN)
     }
 
     /// Agrees on a newer log format, if every member reads it by now.

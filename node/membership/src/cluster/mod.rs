@@ -35,6 +35,7 @@
 //! | `witnesses` | nodes that show that the cluster exists |
 //! | `object_stores` | what nodes say of their object stores in the handshake |
 //! | `promises` | the election timeouts of the members, which limit the lease |
+//! | `release`, `stored` | which releases may be members beside this one; the directories of earlier ones |
 //! | `log_format` | negotiation of the format of commands in the log |
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
@@ -63,6 +64,7 @@ pub mod protection;
 pub mod quarantine;
 mod recovery;
 mod rejection;
+mod release;
 mod relocation;
 mod revocations_file;
 pub mod roster;
@@ -71,6 +73,7 @@ mod shared_settings;
 mod small_files;
 mod starts;
 mod startup;
+mod stored;
 #[cfg(test)]
 mod tests;
 mod text_file;

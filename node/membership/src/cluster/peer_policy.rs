@@ -14,6 +14,7 @@ use super::{
     object_stores::{DeclaredStore, StoreName},
     protection::ProtectionError,
     rejection::{Excluded, Rejection},
+    release::RELEASE,
     shared_settings::SharedSettings,
     starts::StartCheck,
     startup::Peer,
@@ -89,7 +90,7 @@ impl ClusterMembership {
     /// Rejects a member whose data directory is an older copy, or the copy of a running one, and records the start of any other.
     async fn check_start(&self, peer: &Peer) -> Result<(), HandshakeRefusal> {
         let Some(start) = peer.extension.start else {
-            // A binary of an earlier version.
+            // The extension did not fit into the frame.
             self.record_declarations(peer);
             return Ok(());
         };
@@ -141,6 +142,7 @@ impl ClusterMembership {
 
     /// Takes over what an accepted member reports.
     async fn accept(&self, peer: &Peer) -> Result<(), HandshakeRefusal> {
+        self.admit_release(peer).await?;
         self.check_start(peer).await?;
         let met = self.meet_protection_of(&peer.extension.settings).await;
         met.map_err(|error| ProtectionError::Marker(error).to_string())?;
@@ -289,6 +291,7 @@ impl HandshakePolicy for ClusterMembership {
         let identity = self.identity();
         let extension = HelloExtension {
             settings,
+            release: Some(RELEASE.to_owned()),
             start: self.persisted_start(),
             replaces: identity.replaces(),
             restore: identity.restore,

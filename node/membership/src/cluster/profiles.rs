@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use node_model::ids::{GroupId, MemberId};
-use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::{
     ClusterMembership,
@@ -25,11 +24,6 @@ impl ClusterMembership {
             return self.profile().zone;
         }
         self.observed().zones.get(&member).cloned()
-    }
-
-    /// Whether every member supports groups that are not on every node.
-    pub fn supports_placement(&self) -> bool {
-        self.log_format() >= LOG_FORMAT_PLACEMENT && self.nodes_behind(LOG_FORMAT_PLACEMENT).is_empty()
     }
 
     /// Whether the first roster has a placement, and so is followed before any is stored.
@@ -54,13 +48,10 @@ impl ClusterMembership {
 
     /// The layout of the cluster that this node is about to create with these nodes. `None`: each of them has every group.
     pub(super) fn layout_for(&self, record: &BootstrapRecord, responses: &Responses) -> Option<Layout> {
-        let peers = || responses.peers().map(|(_, peer)| peer);
-        let formats = peers().map(|peer| peer.hello.formats.supported);
-        if formats.fold(self.0.settings.log_format, u8::min) < LOG_FORMAT_PLACEMENT {
-            return None;
-        }
         let origin = self.0.settings.node_id;
-        let theirs = peers().map(|peer| (peer.hello.member_id.node(), peer.extension.profile.clone()));
+        let theirs = responses
+            .peers()
+            .map(|(_, peer)| (peer.hello.member_id.node(), peer.extension.profile.clone()));
         let profiles = theirs.chain([(origin, self.profile())]);
         let profiles = profiles.filter(|(_, profile)| !profile.is_default()).collect();
         let layout = Layout {

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt;
-use node_model::stream::LOG_FORMAT_HISTORY;
 use serde::{Deserialize, Serialize};
 use storage::disk::Disk;
 
@@ -94,8 +93,8 @@ impl Starts {
     /// # Errors
     /// If the disk fails.
     pub(super) async fn read(disk: &dyn Disk, identity: Option<&Identity>) -> io::Result<Result<Self, String>> {
-        // Only peers need the file. The directories of version 0.1.0 lack it, and their log format is older.
-        let is_needed = identity.is_some_and(|it| it.has_peers() && it.log_format >= Some(LOG_FORMAT_HISTORY));
+        // Only peers need the file.
+        let is_needed = identity.is_some_and(|it| it.has_peers() && super::stored::has_starts(it.log_format));
         Ok(match FILE.read::<Self>(disk).await? {
             None if is_needed => Err("it is missing".to_owned()),
             Some(Ok(starts)) if starts.is_substitute => Err("an earlier start has found it so".to_owned()),

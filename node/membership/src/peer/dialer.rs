@@ -16,7 +16,7 @@ use super::{
     outbound::OutboundConnection,
 };
 
-/// The longest pause between attempts to open the urgent connection. A peer of an older version rejects them all.
+/// The longest pause between attempts to open the urgent connection.
 const URGENT_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 impl Link {

@@ -4,25 +4,12 @@ use std::{fmt, io};
 
 use node_model::ids::MemberId;
 
-/// Marks the rejection of an unknown kind. Rejections carry no code, and every version sends and looks for these words, so they are
-/// part of the wire format.
-const UNKNOWN_KIND: &str = "are not known here";
-
 /// The request had no effect, for this reason: the caller may safely send it elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotExecuted(pub String);
 
 /// The reason of a rejection that a retry may overcome.
 pub(super) const OVERLOADED: &str = "too many concurrent requests from one peer";
-
-impl NotExecuted {
-    /// The rejection of a request whose kind this version does not know.
-    pub(super) fn unknown_kind(kind: u8) -> Self {
-        Self(format!(
-            "requests of kind {kind} {UNKNOWN_KIND}; run the same version on all nodes"
-        ))
-    }
-}
 
 /// Why a connection could not be established.
 #[derive(Debug, thiserror::Error)]
@@ -129,12 +116,6 @@ impl PeerError {
     #[must_use]
     pub fn is_overload(&self) -> bool {
         matches!(&self.kind, PeerErrorKind::NotExecuted(reason) if reason == OVERLOADED)
-    }
-
-    /// Whether the peer rejected the request because its version does not know the kind.
-    #[must_use]
-    pub fn is_unknown_kind(&self) -> bool {
-        matches!(&self.kind, PeerErrorKind::NotExecuted(reason) if reason.contains(UNKNOWN_KIND))
     }
 }
 

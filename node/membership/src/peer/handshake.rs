@@ -2,7 +2,7 @@
 //!
 //! The connecting node sends the magic and a frame `u8 version | u8 purpose | postcard(Hello) | formats | extension`.
 //! The other one answers with a frame `u8 version | postcard(Welcome) | formats | extension`. The [`LogFormats`] are `u8
-//! supported | u8 agreed`, and the extension takes the rest. Older versions neither send nor read these last two parts.
+//! supported | u8 agreed`, and the extension takes the rest.
 //! Whether the nodes stay connected is decided by the [`HandshakePolicy`] of each.
 
 use std::{io, net::SocketAddr};
@@ -74,7 +74,7 @@ pub trait HandshakePolicy: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Called with every hello and its extension (empty from older versions), whether or not the peer is admitted. It may stop
+    /// Called with every hello and its extension, whether or not the peer is admitted. It may stop
     /// this node.
     fn observe(&self, _theirs: &Hello, _extension: &[u8]) {}
 }
@@ -87,7 +87,7 @@ pub(super) enum Purpose {
     Identify = 1,
     /// To send requests.
     Connect = 2,
-    /// To send urgent requests, beside the main connection. Older versions close such a connection.
+    /// To send urgent requests, beside the main connection.
     Urgent = 3,
 }
 
@@ -273,6 +273,7 @@ async fn read<IO: AsyncRead + Unpin>(frames: &mut FrameReader<IO>) -> Result<Byt
 
 fn parse<T: DeserializeOwned>(frame: &Bytes) -> Result<(T, LogFormats, Bytes), ConnectError> {
     let (value, rest) = postcard::take_from_bytes(frame).map_err(|error| ConnectError::Malformed(explain(error)))?;
+    // Release 0.1.0 may send no formats, and is then told why it is rejected.
     Ok(match *rest {
         [supported, agreed, ref extension @ ..] => {
             (value, LogFormats { supported, agreed }, frame.slice_ref(extension))

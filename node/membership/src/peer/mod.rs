@@ -1,7 +1,7 @@
 //! Connections between nodes: two long-lived connections for each ordered pair, shared by all groups.
 //!
 //! The node that connects sends requests, and the other one answers them. Urgent requests have the second connection to
-//! themselves, so that no frame or socket buffer delays them; while there is none, as with older versions, they use the main one.
+//! themselves, so that no frame or socket buffer delays them; while there is none, they use the main one.
 //! Both use the same port as HTTP: a connection begins with [`MAGIC`], both nodes introduce themselves (`handshake`), then
 //! frames follow (`frame`). Requests are multiplexed and answered in any order. Every call has a deadline, and every
 //! queue is bounded.
@@ -14,7 +14,7 @@
 //! | `resolver` | name resolution |
 //! | `link` | the calls to one peer and their queues |
 //! | `progress` | what extends the deadline of a transfer |
-//! | `handshake` | the introduction of both nodes |
+//! | `handshake`, `question` | the introduction of both nodes; a request to one that is not admitted yet |
 //! | `connection` | an established connection: what both sides share |
 //! | `outbound`, `inbound` | the side that sends requests, and the side that answers them |
 //! | `frame` | the format of frames, and writing many of them without copies |
@@ -36,6 +36,7 @@ mod options;
 mod outbound;
 mod peers;
 mod progress;
+mod question;
 mod resolver;
 mod status;
 #[cfg(test)]
@@ -50,6 +51,7 @@ pub use inbound::{Handler, Reply};
 pub use messages::{BULK, Lane, Message};
 pub use options::PeerOptions;
 pub use peers::Peers;
+pub(crate) use question::ask;
 pub use resolver::Resolver;
 pub use status::{PeerState, PeerStatus};
 

@@ -927,7 +927,7 @@ fn another_version_of_the_protocol_is_reported() {
 }
 
 #[test]
-fn a_node_that_sends_no_formats_reads_the_first() {
+fn the_formats_and_the_extension_follow_the_hello() {
     run(async {
         let bytes = opening();
         let mut frames = handshake::frames(&bytes[..]);

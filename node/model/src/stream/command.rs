@@ -49,7 +49,7 @@ pub struct Command {
     pub body: Bytes,
 }
 
-/// Options of a client's write. Any but the default requires [`LOG_FORMAT_HISTORY`](super::LOG_FORMAT_HISTORY).
+/// Options of a client's write.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteOptions {
     /// `Stream-Incarnation`: the command applies only to the stream with this token, and never creates one.
@@ -62,7 +62,7 @@ pub struct WriteOptions {
     pub lifecycle: LifecycleOptions,
 }
 
-/// The options that require [`LOG_FORMAT_ENDINGS`](super::LOG_FORMAT_ENDINGS).
+/// The options that concern the [`Lifecycle`](super::Lifecycle) of a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LifecycleOptions {
     /// `Stream-Idle-Timeout` of the stream that the command creates, in seconds.
@@ -264,6 +264,13 @@ pub struct SequenceHeaders {
 }
 
 impl SequenceHeaders {
+    /// Those that apply to a create. They are ignored unless it `appends` data or closes the stream, because the first
+    /// append is then still to come.
+    #[must_use]
+    pub fn of_create(self, appends: bool) -> Self {
+        if appends { self } else { Self::default() }
+    }
+
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -315,7 +322,7 @@ pub struct Append {
 
 impl Append {
     /// Whether it only records its `Stream-Seq`, which fences the writers with lower ones before there is any data.
-    /// Versions before [`LOG_FORMAT_ATTEMPTS`](super::LOG_FORMAT_ATTEMPTS) never proposed such an append.
+    /// Releases without claims never proposed such an append.
     #[must_use]
     pub fn is_claim(&self, body_len: u64) -> bool {
         body_len == 0 && !self.close && self.seq.is_some()

@@ -13,30 +13,18 @@ use super::offset::Offset;
 use super::range_set::RangeSet;
 use super::row::{Lifecycle, ProducerState, StreamRow, TransientState};
 use super::snapshot::BlobRow;
+use super::stored;
 use super::subscription::SubscriptionRow;
 use super::versioned::{self, BadFormat};
 
-/// Version byte of a block.
-const VERSION: u8 = 1;
+/// Version byte of a [`Block`].
+const VERSION: u8 = 6;
 
-/// Version byte of a block with rows of log format 6: the rows, then the indexes of the streams in JSON mode.
-const VERSION_HISTORY: u8 = 2;
-
-/// Version byte of a block with rows of subscriptions. The layout is that of [`VERSION_HISTORY`].
-const VERSION_SUBSCRIPTIONS: u8 = 3;
-
-/// Version byte of a block with rows of log format 9. The layout is that of [`VERSION_HISTORY`].
-const VERSION_POOLS: u8 = 4;
-
-/// Version byte of a block with rows of log format 10: as [`VERSION_HISTORY`], then each [`Extension`] with the index
-/// of its row.
-const VERSION_ENDINGS: u8 = 5;
-
-/// Version byte of a block with rows of log format 12. The layout is that of [`VERSION_ENDINGS`].
-const VERSION_ATTEMPTS: u8 = 6;
-
-/// Version byte of a block with rows of log format 13. The layout is that of [`VERSION_ENDINGS`].
+/// Version byte of a block with rows of log format 13.
 const VERSION_COPIED_END: u8 = 7;
+
+/// The rows, the indexes of the streams in JSON mode, and each extension with the index of its row.
+pub(super) type Block = (Vec<ImageRow>, Vec<usize>, Vec<(usize, Extension)>);
 
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +102,7 @@ pub enum ImageRow {
 
 /// Fields that a row omits when it is serialized.
 #[derive(Serialize, Deserialize)]
-enum Extension {
+pub(super) enum Extension {
     Stream(Lifecycle),
     Producer(TransientState),
     Copy(Lifecycle, Origin),
@@ -123,27 +111,6 @@ enum Extension {
 }
 
 impl ImageRow {
-    /// Whether it requires [`LOG_FORMAT_ENDINGS`](super::LOG_FORMAT_ENDINGS).
-    #[must_use]
-    pub fn needs_endings(&self) -> bool {
-        match self {
-            Self::LastDeletion { .. } => true,
-            Self::Subscription(row) => row.log_format() >= super::LOG_FORMAT_ENDINGS,
-            _ => self.extension().is_some(),
-        }
-    }
-
-    /// Whether it is the row of a copy or a narrowed reference, which require
-    /// [`LOG_FORMAT_ATTEMPTS`](super::LOG_FORMAT_ATTEMPTS).
-    #[must_use]
-    pub fn needs_attempts(&self) -> bool {
-        match self {
-            Self::Stream { row, .. } => row.origin.is_some(),
-            Self::Reference { row, .. } => row.ranges.is_some(),
-            _ => false,
-        }
-    }
-
     fn extension(&self) -> Option<Extension> {
         match self {
             Self::Stream { row, .. } => match row.origin.as_deref().copied() {
@@ -165,37 +132,16 @@ impl ImageRow {
 pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
     let has_json_mode = |at: &usize| matches!(&rows[*at], ImageRow::Stream { row, .. } if row.json_mode);
     let json_modes: Vec<usize> = (0..rows.len()).filter(has_json_mode).collect();
-    let needs = |log_format| {
-        rows.iter()
-            .any(|row| matches!(row, ImageRow::Subscription(row) if row.log_format() >= log_format))
+    let extensions = rows.iter().enumerate();
+    let extensions: Vec<_> = extensions
+        .filter_map(|(at, row)| Some((at, row.extension()?)))
+        .collect();
+    let has_end = |(_, extension): &(usize, Extension)| matches!(extension, Extension::CopyWithEnd(..));
+    let version = match extensions.iter().any(has_end) {
+        true => VERSION_COPIED_END,
+        false => VERSION,
     };
-    if rows.iter().any(ImageRow::needs_endings) {
-        let extensions = rows.iter().enumerate();
-        let extensions: Vec<_> = extensions
-            .filter_map(|(at, row)| Some((at, row.extension()?)))
-            .collect();
-        let version = if extensions
-            .iter()
-            .any(|(_, it)| matches!(it, Extension::CopyWithEnd(..)))
-        {
-            VERSION_COPIED_END
-        } else if needs(super::LOG_FORMAT_ATTEMPTS) || rows.iter().any(ImageRow::needs_attempts) {
-            VERSION_ATTEMPTS
-        } else {
-            VERSION_ENDINGS
-        };
-        return versioned::encode(version, &(rows, json_modes, extensions));
-    }
-    if needs(super::LOG_FORMAT_POOLS) {
-        return versioned::encode(VERSION_POOLS, &(rows, json_modes));
-    }
-    if rows.iter().any(|row| matches!(row, ImageRow::Subscription(_))) {
-        return versioned::encode(VERSION_SUBSCRIPTIONS, &(rows, json_modes));
-    }
-    if json_modes.is_empty() && !rows.iter().any(|row| matches!(row, ImageRow::History(_))) {
-        return versioned::encode(VERSION, &rows);
-    }
-    versioned::encode(VERSION_HISTORY, &(rows, json_modes))
+    versioned::encode(version, &(rows, json_modes, extensions))
 }
 
 /// Decodes a block of rows.
@@ -204,15 +150,12 @@ pub fn encode_rows(rows: &[ImageRow]) -> Vec<u8> {
 /// When the block is damaged or of an unknown version.
 pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
     let what = "image block";
-    let (mut rows, json_modes, extensions): (Vec<ImageRow>, Vec<usize>, Vec<(usize, Extension)>) = match block.first() {
-        Some(&VERSION) => return versioned::decode(what, VERSION, block),
-        Some(&found @ (VERSION_HISTORY | VERSION_SUBSCRIPTIONS | VERSION_POOLS)) => {
-            let (rows, json_modes) = versioned::decode(what, found, block)?;
-            (rows, json_modes, Vec::new())
-        }
-        Some(&found @ (VERSION_ENDINGS | VERSION_ATTEMPTS)) => versioned::decode(what, found, block)?,
-        _ => versioned::decode(what, VERSION_COPIED_END, block)?,
+    let version = match block.first() {
+        Some(&VERSION) => VERSION,
+        _ => VERSION_COPIED_END,
     };
+    let decoded = stored::block(block).unwrap_or_else(|| versioned::decode(what, version, block));
+    let (mut rows, json_modes, extensions) = decoded?;
     for (at, extension) in extensions {
         match (rows.get_mut(at), extension) {
             (Some(ImageRow::Stream { row, .. }), Extension::Stream(lifecycle)) => row.lifecycle = lifecycle,
@@ -271,34 +214,32 @@ mod tests {
     }
 
     #[test]
-    fn a_block_has_the_oldest_version_that_holds_its_rows() {
-        for (rows, version) in [
-            (vec![stream(false)], 1),
-            (vec![HISTORY, stream(false)], 2),
-            (vec![stream(false), stream(true), stream(false)], 2),
-            (vec![HISTORY, stream(true), pending()], 3),
-        ] {
-            let block = encode_rows(&rows);
-            assert_eq!((block[0], decode_rows(&block)), (version, Ok(rows)));
+    fn a_block_keeps_the_json_mode_of_its_streams() {
+        let rows = vec![HISTORY, stream(false), stream(true), stream(false), pending()];
+        assert_eq!(decode_rows(&encode_rows(&rows)), Ok(rows.clone()));
+        for version in 2..=4 {
+            let earlier = versioned::encode(version, &(&rows, vec![2_usize]));
+            assert_eq!(decode_rows(&earlier), Ok(rows.clone()));
         }
     }
 
     /// Golden: these bytes are in backups.
     #[test]
     fn the_history_keeps_its_format() {
-        assert_eq!(encode_rows(&[HISTORY]), [2, 1, 8, 0xac, 2, 2, 0]);
+        assert_eq!(decode_rows(&[2, 1, 8, 0xac, 2, 2, 0]), Ok(vec![HISTORY]));
     }
 
     /// Golden: these bytes are in backups.
     #[test]
     fn a_subscription_row_keeps_its_format() {
-        assert_eq!(encode_rows(&[pending()]), [3, 1, 9, 3, 1, b's', 9, 1, b'a', 1, b'b', 0]);
+        let golden = [3, 1, 9, 3, 1, b's', 9, 1, b'a', 1, b'b', 0];
+        assert_eq!(decode_rows(&golden), Ok(vec![pending()]));
     }
 
     #[test]
     fn a_json_mode_without_a_stream_is_rejected() {
         for at in [0_usize, 1] {
-            let block = versioned::encode(VERSION_HISTORY, &(vec![HISTORY], vec![at]));
+            let block = versioned::encode(VERSION, &(vec![HISTORY], vec![at], Vec::<u8>::new()));
             assert!(matches!(decode_rows(&block), Err(BadFormat::Damaged { .. })));
         }
     }

@@ -1,38 +1,7 @@
 //! The log formats: the versions of the [encoding](super::encoding) of commands.
 
-/// The first format in which a command may have an [`ExternalBody`](super::ExternalBody).
-pub const LOG_FORMAT_EXTERNAL_BODY: u8 = 2;
-
-/// The first format in which every append may be retried.
-pub const LOG_FORMAT_RETRY: u8 = 4;
-
-/// The first format in which a `PUT` may have [`SequenceHeaders`](super::SequenceHeaders), and a stream may evict a producer.
-pub const LOG_FORMAT_SEQUENCED: u8 = 5;
-
-/// The first format with commit times, [`WriteOptions`](super::WriteOptions) and changes of retention.
-pub const LOG_FORMAT_HISTORY: u8 = 6;
-
-/// The first format with subscriptions.
-pub const LOG_FORMAT_SUBSCRIPTIONS: u8 = 7;
-
-/// The first format in which a node may lack the replica of a group. It adds no command.
-pub const LOG_FORMAT_PLACEMENT: u8 = 8;
-
-/// The first format in which a subscription may have several wakes in flight, and operators may change it.
-pub const LOG_FORMAT_POOLS: u8 = 9;
-
-/// The first format in which the index counts the log entries of each journal segment. It adds no command.
-pub const LOG_FORMAT_ENTRY_COUNTS: u8 = LOG_FORMAT_POOLS;
-
-/// The first format that records why a stream was closed, and why a wake ended.
-pub const LOG_FORMAT_ENDINGS: u8 = 10;
-
-/// The first format with compression, imported streams, erasure and revoked access tokens.
-pub const LOG_FORMAT_STORAGE: u8 = 11;
-
-/// The first format with claims, discards, faithful copies, subscriptions that skip what a fork inherits, and sources
-/// that keep only that.
-pub const LOG_FORMAT_ATTEMPTS: u8 = 12;
+/// The oldest format that this program writes, which is that of the previous release. Module `stored` reads older ones.
+pub const LOG_FORMAT_MIN: u8 = 12;
 
 /// The first format in which an operator may set the time of a group back, and a copy keeps where its imported data ends.
 pub const LOG_FORMAT_REWIND: u8 = 13;

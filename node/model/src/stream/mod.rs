@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `command`, `outcome`, `position` | commands and their outcomes, as they travel between nodes and through the log |
 //! | `encoding`, `log_format` | the encoding of commands; its versions |
+//! | `stored` | reading the commands and blocks of rows of earlier log formats |
 //! | `row` | what is stored for a stream and for each of its producers |
 //! | `apply`, `producer` | creating, appending to, closing and deleting streams; idempotent producers |
 //! | `transient`, `request` | producers that are remembered only while recent; deduplication of creates and closes |
@@ -68,6 +69,7 @@ mod rewind;
 mod row;
 mod snapshot;
 mod snapshot_apply;
+mod stored;
 pub mod subscription;
 #[cfg(test)]
 mod tests;
@@ -99,11 +101,7 @@ pub use limits::{
     NAME_IN_BUCKET_BYTES_MAX, PRODUCER_ID_BYTES_MAX, PRODUCER_NUMBER_MAX, PRODUCERS_MAX, ProducerLimit,
     STREAM_SEQ_BYTES_MAX, UPLOADS_MAX,
 };
-pub use log_format::{
-    LOG_FORMAT, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_ENTRY_COUNTS, LOG_FORMAT_EXTERNAL_BODY,
-    LOG_FORMAT_HISTORY, LOG_FORMAT_PLACEMENT, LOG_FORMAT_POOLS, LOG_FORMAT_RETRY, LOG_FORMAT_REWIND,
-    LOG_FORMAT_SEQUENCED, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
-};
+pub use log_format::{LOG_FORMAT, LOG_FORMAT_MIN, LOG_FORMAT_REWIND};
 pub use name::{BadName, StreamName, group_of};
 pub use offset::{BadOffset, Offset, PrintedOffset, ReadPosition, byte_offset};
 pub use outcome::{Field, LastAccepted, Outcome, Refusal};

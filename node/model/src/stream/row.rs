@@ -88,7 +88,7 @@ pub struct StreamRow {
     pub origin: Option<Box<Origin>>,
 }
 
-/// The fields of a stream that [`LOG_FORMAT_ENDINGS`](super::LOG_FORMAT_ENDINGS) added.
+/// How a stream begins and ends, and what deduplicates its requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lifecycle {
     /// `Stream-Idle-Timeout`, in seconds.

@@ -27,7 +27,7 @@ impl Config {
         let mut shared: BTreeMap<String, String> = shared
             .filter_map(|setting| Some((setting.key.to_owned(), setting.field.to_toml(self)?.to_string())))
             .collect();
-        // Peers must tell an omission from 0s. A second key does that, since 0.4.0 declares both as 0s.
+        // Peers must tell an omission from 0s. A second key does that, since the first declares both as 0s.
         if tiers {
             match self.cold.backup_retention {
                 Some(_) => shared.insert("cold.backup_retention.is_set".into(), "true".into()),

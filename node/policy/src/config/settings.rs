@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use node_model::ids::NodeId;
-use node_model::stream::LOG_FORMAT;
+use node_model::stream::{LOG_FORMAT, LOG_FORMAT_MIN};
 
 use super::{
     BACKUP_RETENTION_MAX, BODY_MAX, Config, VERSION, VOTERS_DEFAULT,
@@ -350,7 +350,7 @@ settings! {
         /// Newest log format that this node reads. A format is written as soon as every member reads it, after which older
         /// binaries cannot rejoin. To keep a downgrade possible, start the new binary with the format of the old one, and remove
         /// the setting to finalize the upgrade.
-        log_format: u64 = LOG_FORMAT as u64, Number(1..=LOG_FORMAT as u64), Rolling;
+        log_format: u64 = LOG_FORMAT as u64, Number(LOG_FORMAT_MIN as u64..=LOG_FORMAT as u64), Rolling;
     }
 
     /// The write-ahead log, which also stores stream data.

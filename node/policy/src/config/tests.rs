@@ -86,11 +86,7 @@ fn settings_for_placement_are_checked() {
         ("", format!("{cluster}voters = 1"), "cluster.voters"),
         ("role = \"learner\"", cluster.to_owned(), "the bootstrap node cannot be"),
         (edge, String::new(), "requires a [cluster] section"),
-        (
-            edge,
-            format!("{cluster}[raft]\nlog_format = 7"),
-            "requires log format 8",
-        ),
+        ("", format!("{cluster}[raft]\nlog_format = 11"), "raft.log_format"),
     ] {
         let problems = check(server, &rest).unwrap_err();
         assert!(

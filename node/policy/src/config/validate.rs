@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use node_model::ids::NodeId;
-use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::{
     Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS, exposure, roots,
@@ -177,11 +176,6 @@ fn placement(config: &Config, found: &mut Violations) {
             format!("the bootstrap node cannot be {role:?}: set cluster.bootstrap_node_id to a storage node")
         }),
     }
-    found.add_if(
-        config.raft.log_format_max() < LOG_FORMAT_PLACEMENT,
-        "server.role",
-        || format!("{role:?} requires log format {LOG_FORMAT_PLACEMENT}: remove raft.log_format"),
-    );
 }
 
 fn encryption(config: &Config, found: &mut Violations) {

@@ -5,12 +5,11 @@ use std::{
     str::FromStr,
 };
 
+use ipnet::IpNet;
+
 /// A range of addresses, such as `10.0.0.0/8`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Network {
-    base: IpAddr,
-    prefix: u32,
-}
+pub struct Network(IpNet);
 
 /// Why a text is not a network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -72,14 +71,12 @@ const CLASSES: &[(Network, Class)] = &[
     (v6([0x2000, 0, 0, 0, 0, 0, 0, 0], 3), Class::Public),
 ];
 
-const fn v4(octets: [u8; 4], prefix: u32) -> Network {
-    let base = IpAddr::V4(Ipv4Addr::from_octets(octets));
-    Network { base, prefix }
+const fn v4(octets: [u8; 4], prefix: u8) -> Network {
+    Network(IpNet::new_assert(IpAddr::V4(Ipv4Addr::from_octets(octets)), prefix))
 }
 
-const fn v6(segments: [u16; 8], prefix: u32) -> Network {
-    let base = IpAddr::V6(Ipv6Addr::from_segments(segments));
-    Network { base, prefix }
+const fn v6(segments: [u16; 8], prefix: u8) -> Network {
+    Network(IpNet::new_assert(IpAddr::V6(Ipv6Addr::from_segments(segments)), prefix))
 }
 
 /// The IPv4 address that an IPv6 address embeds (mapped, NAT64 or 6to4), or else the address itself.
@@ -99,18 +96,9 @@ pub(super) fn class_of(address: IpAddr) -> Class {
     found.map_or(Class::Forbidden, |(_, class)| *class)
 }
 
-/// The bits of an address, starting at the most significant one.
-fn bits(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(v4) => u128::from(v4.to_bits()) << 96,
-        IpAddr::V6(v6) => v6.to_bits(),
-    }
-}
-
 impl Network {
     pub(super) fn contains(&self, address: IpAddr) -> bool {
-        let host_mask = u128::MAX.checked_shr(self.prefix).unwrap_or(0);
-        self.base.is_ipv4() == address.is_ipv4() && bits(address) & !host_mask == bits(self.base)
+        self.0.contains(&address)
     }
 }
 
@@ -118,16 +106,9 @@ impl FromStr for Network {
     type Err = InvalidNetwork;
 
     fn from_str(text: &str) -> Result<Self, InvalidNetwork> {
-        let (base, prefix) = text.split_once('/').ok_or(InvalidNetwork::Syntax)?;
-        let base: IpAddr = base.parse().map_err(|_| InvalidNetwork::Syntax)?;
-        let width = if base.is_ipv4() { Ipv4Addr::BITS } else { Ipv6Addr::BITS };
-        let prefix = prefix.parse().ok().filter(|prefix| *prefix <= width);
-        let prefix = prefix.ok_or(InvalidNetwork::Syntax)?;
-        let network = Self { base, prefix };
-        if !network.contains(base) {
-            return Err(InvalidNetwork::HostBits);
-        }
-        Ok(network)
+        let network: IpNet = text.parse().map_err(|_| InvalidNetwork::Syntax)?;
+        let is_exact = network == network.trunc();
+        is_exact.then_some(Self(network)).ok_or(InvalidNetwork::HostBits)
     }
 }
 

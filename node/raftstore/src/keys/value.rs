@@ -315,7 +315,7 @@ impl Chunk {
 pub struct SegmentRow {
     /// Bytes.
     pub live: u64,
-    /// A lower bound of the log entries that hold these bytes. 0 before log format 9, since earlier versions read only one number.
+    /// A lower bound of the log entries that hold these bytes. 0 in the rows of releases before 0.3.0.
     pub entries: u64,
 }
 

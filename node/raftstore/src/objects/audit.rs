@@ -36,7 +36,7 @@ pub struct RestorablePeriod {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Defect {
-    /// The only one that 0.4.0 reports.
+    /// It does not exist.
     #[default]
     Missing,
     /// It is shorter than it was written, or its head is corrupt.

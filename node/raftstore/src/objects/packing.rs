@@ -86,7 +86,7 @@ impl ObjectBuilder {
         self.tied.extend(first + 1..self.runs.len());
     }
 
-    /// Compresses the runs, which requires [`LOG_FORMAT_STORAGE`](node_model::stream::LOG_FORMAT_STORAGE). CPU-bound.
+    /// Compresses the runs. CPU-bound.
     #[must_use]
     pub fn compressed(mut self) -> Self {
         let mut encoder = Encoder::default();

@@ -3,13 +3,10 @@
 use std::time::Duration;
 
 use node_membership::cluster::ClusterMembership;
-use node_membership::identity::{FIRST_FORMAT, Restore};
+use node_membership::identity::Restore;
 
 /// The state of the cluster that is kept outside of its groups.
 pub trait ClusterInfo: Send + Sync + 'static {
-    /// The newest log format that every member reads.
-    fn log_format(&self) -> u8;
-
     /// The number of the last restore or forced recovery, or 0. It is the same on all members, and differs between any two restores.
     fn restores(&self) -> u64;
 
@@ -25,10 +22,6 @@ pub trait ClusterInfo: Send + Sync + 'static {
 }
 
 impl ClusterInfo for ClusterMembership {
-    fn log_format(&self) -> u8 {
-        Self::log_format(self)
-    }
-
     fn restores(&self) -> u64 {
         self.last_restore().map_or(0, number_of)
     }
@@ -51,10 +44,6 @@ fn number_of(restore: Restore) -> u64 {
 pub struct NoCluster;
 
 impl ClusterInfo for NoCluster {
-    fn log_format(&self) -> u8 {
-        FIRST_FORMAT
-    }
-
     fn restores(&self) -> u64 {
         0
     }

@@ -8,6 +8,7 @@ use net::{clock::Clock, rng::RngStream, rt};
 use node::{
     config::{ColdBackend, Config},
     server::Environment,
+    stream::{Append, Command, Create, Lifetime, Op, Outcome, Retention, StreamName, group_of},
 };
 use node_testkit::time::ManualClock;
 use rand::RngExt as _;
@@ -45,6 +46,23 @@ pub(crate) struct Fixture {
 
 /// Runs a test against a node with this configuration.
 pub(crate) fn with_fixture(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&mut Fixture)) {
+    with_new_fixture(change, async |fixture| {
+        fixture.wait_for_times().await;
+        test(fixture).await;
+    });
+}
+
+/// Runs a test whose groups store no commit times until a request is sent: see [`Fixture::propose`].
+pub(crate) fn with_untimed_fixture(test: impl AsyncFnOnce(&mut Fixture)) {
+    // An idle group begins its history at a heartbeat.
+    let slow = |config: &mut Config| {
+        let raft = &mut config.raft;
+        (raft.heartbeat, raft.election_min, raft.election_max) = [2, 8, 16].map(Duration::from_secs).into();
+    };
+    with_new_fixture(slow, test);
+}
+
+fn with_new_fixture(change: impl FnOnce(&mut Config), test: impl AsyncFnOnce(&mut Fixture)) {
     let mut config = single_node();
     config.cold.backend = ColdBackend::Local;
     config.cold.hot_age = HOT_AGE;
@@ -62,7 +80,6 @@ pub(crate) fn with_fixture(change: impl FnOnce(&mut Config), test: impl AsyncFnO
             config,
             environment,
         };
-        fixture.wait_for_times().await;
         test(&mut fixture).await;
         fixture.server.node.shutdown(Duration::ZERO).await;
     });
@@ -158,14 +175,60 @@ impl Fixture {
         self.set_clock(self.now_ms() + by_ms);
     }
 
-    fn stores_times(&self) -> bool {
-        self.config.raft.log_format >= u64::from(node::stream::LOG_FORMAT_HISTORY)
+    /// Proposes a command as an earlier release did: without options, and without starting the history of its group.
+    pub(crate) async fn propose(&self, path: &str, op: Op, body: &[u8]) -> Outcome {
+        let (groups, name) = (self.server.node.groups(), StreamName::flat(path).unwrap());
+        let (group, deadline) = (
+            group_of(&name, groups.count()),
+            rt::Instant::now() + Duration::from_secs(1),
+        );
+        let command = Command::new(name, op, Bytes::copy_from_slice(body));
+        groups.propose(group, command, deadline).await.unwrap()
     }
 
-    /// Waits until every group stores commit times, if the configuration lets it.
+    /// As [`Fixture::create`], before the history has started.
+    pub(crate) async fn create_untimed(&self, name: &str, content_type: &'static str) -> Model {
+        let path = format!("chat/{name}");
+        let create = Create {
+            content_type: content_type.to_owned(),
+            closed: false,
+            if_match: None,
+            lifetime: Lifetime::Forever,
+            retention: Retention::default(),
+            retention_default: Retention::default(),
+            registry_index: 0,
+        };
+        self.propose(&path, Op::Create(create), b"").await;
+        Model {
+            path,
+            content_type,
+            bytes: Vec::new(),
+            records: Vec::new(),
+        }
+    }
+
+    /// As [`Fixture::append`], before the history has started.
+    pub(crate) async fn append_untimed(&self, model: &mut Model, messages: &[&str]) {
+        let start = model.bytes.len();
+        for text in messages {
+            model.records.push((model.tail(), None));
+            model.bytes.extend(text.bytes().chain(model.is_json().then_some(b'\n')));
+        }
+        let append = Append {
+            content_type: Some(model.content_type.to_owned()),
+            close: false,
+            producer: None,
+            seq: None,
+            if_match: None,
+        };
+        self.propose(&model.path, Op::Append(append), &model.bytes[start..])
+            .await;
+    }
+
+    /// Waits until every group stores commit times.
     async fn wait_for_times(&self) {
         let groups = self.server.node.groups();
-        while self.stores_times() && groups.ids().any(|group| groups.view(group).history().is_none()) {
+        while groups.ids().any(|group| groups.view(group).history().is_none()) {
             rt::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -193,7 +256,7 @@ impl Fixture {
 
     /// Appends the messages to a JSON stream at once, or their concatenation to any other.
     pub(crate) async fn append(&self, model: &mut Model, messages: &[impl AsRef<str>]) {
-        let time_ms = self.stores_times().then(|| self.now_ms());
+        let time_ms = Some(self.now_ms());
         let mut texts: Vec<String> = messages.iter().map(|message| message.as_ref().to_owned()).collect();
         let body = if model.is_json() {
             format!("[{}]", texts.join(","))

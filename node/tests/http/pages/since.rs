@@ -4,8 +4,7 @@ use crate::server::parsed;
 use net::rng::RngSource;
 use rand::RngExt as _;
 
-use super::fixture::{BINARY, Fixture, JSON, Model, offset, timestamp, with_fixture};
-use crate::server::code;
+use super::fixture::{BINARY, Fixture, JSON, Model, offset, timestamp, with_fixture, with_untimed_fixture};
 
 /// The start that `since` selects.
 async fn start_since(fixture: &Fixture, model: &Model, since_ms: u64) -> u64 {
@@ -87,53 +86,44 @@ fn since_finds_the_first_record_although_times_decrease_at_a_fork() {
 
 #[test]
 fn records_from_before_the_upgrade_have_no_time_and_are_never_skipped() {
-    with_fixture(
-        |config| config.raft.log_format = 5,
-        async |fixture| {
-            let (mut idle, mut busy) = (fixture.create("idle", JSON).await, fixture.create("busy", JSON).await);
-            for (time_ms, messages) in [(100, ["1", "2"]), (200, ["3", "4"])] {
-                fixture.set_clock(time_ms);
-                fixture.append(&mut idle, &messages).await;
-                fixture.append(&mut busy, &messages).await;
+    with_untimed_fixture(async |fixture| {
+        let (mut idle, mut busy) = (
+            fixture.create_untimed("idle", JSON).await,
+            fixture.create_untimed("busy", JSON).await,
+        );
+        for (time_ms, messages) in [(100, ["1", "2"]), (200, ["3", "4"])] {
+            fixture.set_clock(time_ms);
+            fixture.append_untimed(&mut idle, &messages).await;
+            fixture.append_untimed(&mut busy, &messages).await;
+        }
+        fixture.set_clock(1000);
+        fixture
+            .restart(|config| config.raft = crate::server::single_node().raft)
+            .await;
+        fixture.set_clock(2000);
+        fixture.append(&mut busy, &["5"]).await;
+        let mut fork = fixture.fork(&idle, "fork", 6).await;
+        fixture.append(&mut fork, &["5"]).await;
+        for is_cold in [false, true] {
+            if is_cold {
+                fixture.tier().await;
             }
-            // Only `since` needs the new format.
-            fixture.check(&idle, "tail=3&before=6", 0, 6).await;
-            let path = format!("chat/idle?since={}", timestamp(0));
-            let early = fixture.server.call("GET", &path, &[], b"").await;
-            assert_eq!(
-                (early.status().as_u16(), code(&early).as_str()),
-                (503, "upgrade_unfinished")
-            );
-
-            fixture.set_clock(1000);
-            fixture
-                .restart(|config| config.raft.log_format = node::stream::LOG_FORMAT.into())
-                .await;
-            fixture.set_clock(2000);
-            fixture.append(&mut busy, &["5"]).await;
-            let mut fork = fixture.fork(&idle, "fork", 6).await;
-            fixture.append(&mut fork, &["5"]).await;
-            for is_cold in [false, true] {
-                if is_cold {
-                    fixture.tier().await;
-                }
-                // An untimed record counts as committed at the upgrade, or at the last write of its stream if that was earlier.
-                let table = [(&idle, 200, 0), (&idle, 201, 8), (&fork, 200, 0), (&fork, 201, 6)];
-                let table = table
-                    .into_iter()
-                    .chain([(&busy, 1000, 0), (&busy, 1001, 8), (&busy, 2001, 10)]);
-                for (model, since_ms, start) in table {
-                    assert_eq!(
-                        start_since(fixture, model, since_ms).await,
-                        start,
-                        "{} {since_ms}",
-                        model.path
-                    );
-                }
-                let enveloped = fixture.get(&busy, "envelope=true").await;
-                let envelopes = parsed(enveloped.body());
-                assert_eq!(envelopes, busy.envelopes(0, busy.tail()));
+            // An untimed record counts as committed at the upgrade, or at the last write of its stream if that was earlier.
+            let table = [(&idle, 200, 0), (&idle, 201, 8), (&fork, 200, 0), (&fork, 201, 6)];
+            let table = table
+                .into_iter()
+                .chain([(&busy, 1000, 0), (&busy, 1001, 8), (&busy, 2001, 10)]);
+            for (model, since_ms, start) in table {
+                assert_eq!(
+                    start_since(fixture, model, since_ms).await,
+                    start,
+                    "{} {since_ms}",
+                    model.path
+                );
             }
-        },
-    );
+            let enveloped = fixture.get(&busy, "envelope=true").await;
+            let envelopes = parsed(enveloped.body());
+            assert_eq!(envelopes, busy.envelopes(0, busy.tail()));
+        }
+    });
 }

@@ -1,10 +1,9 @@
 //! `fork_start`: whether the data that a fork inherits is pending.
 
-use node::{config::Config, stream::LOG_FORMAT_STORAGE};
 use serde_json::{Value, json};
 
 use super::{ROOT, call, claim, describe, offset, pull_wake, subscribe, until};
-use crate::server::{Server, TEXT, with_config, with_server};
+use crate::server::{Server, TEXT, with_server};
 
 /// The streams of [`create_forks`], by name: the end of the inherited data, and the tail.
 const STREAMS: [(&str, u64, u64); 5] = [
@@ -120,18 +119,5 @@ fn the_field_is_echoed_and_fixed_at_creation() {
         call(server, "PATCH", "s", &json!({ "fork_start": "earliest" }))
             .await
             .expect(400);
-    });
-}
-
-#[test]
-fn the_fork_offset_needs_log_format_12() {
-    let deferred = |config: &mut Config| config.raft.log_format = LOG_FORMAT_STORAGE.into();
-    with_config(deferred, async |server: &Server| {
-        let config = pull_wake(json!({ "pattern": "chat/*", "fork_start": "fork_offset" }));
-        assert_eq!(
-            call(server, "PUT", "s", &config).await.outcome(),
-            (503, "upgrade_unfinished")
-        );
-        subscribe(server, "s", json!({ "pattern": "chat/*", "fork_start": "earliest" })).await;
     });
 }

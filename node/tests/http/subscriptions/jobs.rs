@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use node::{
-    config::Config,
-    stream::{LOG_FORMAT_POOLS, subscription::BATCH_MAX},
-};
+use node::stream::subscription::BATCH_MAX;
 use serde_json::{Value, json};
 
 use super::{
@@ -263,33 +260,25 @@ fn a_failover_repeats_no_generation_and_counts_no_attempt() {
 }
 
 #[test]
-fn an_invalid_field_is_named_and_a_valid_one_needs_log_format_10() {
-    let deferred = |config: &mut Config| config.raft.log_format = LOG_FORMAT_POOLS.into();
-    with_config(deferred, async |server: &Server| {
-        subscribe(server, "s", json!({ "pattern": "chat/*" })).await;
-        write(server, "chat/a").await;
-        let wake = claim(server, "s", "w").await.expect(200);
-        assert_eq!(wake["streams"][0].get("attempt"), None);
-        for (field, valid) in [
-            ("start", json!("earliest")),
-            ("wake_on_close", json!(true)),
-            ("access_token", json!("fresh")),
-            ("park", json!(true)),
-            ("interrupted", json!(true)),
-        ] {
-            for (value, expected) in [(json!(7), 400), (valid, 503)] {
-                let fields = json!({ "pattern": "a", field: value, "failed": [{ field: value }] });
+fn an_invalid_field_is_named() {
+    with_config(
+        |_| {},
+        async |server: &Server| {
+            subscribe(server, "s", json!({ "pattern": "chat/*" })).await;
+            write(server, "chat/a").await;
+            let wake = claim(server, "s", "w").await.expect(200);
+            for field in ["start", "wake_on_close", "access_token", "park", "interrupted"] {
+                let fields = json!({ "pattern": "a", field: 7, "failed": [{ field: 7 }] });
                 let reply = match field {
                     "start" | "wake_on_close" => call(server, "PUT", "t", &pull_wake(fields)).await,
                     _ => in_wake(server, "s/release", &wake, fields).await,
                 };
-                assert!(reply.expect(expected).to_string().contains(field), "{field}");
+                assert!(reply.expect(400).to_string().contains(field), "{field}");
             }
-        }
-        let unknown = pull_wake(json!({ "pattern": "a", "start": "soon" }));
-        call(server, "PUT", "t", &unknown).await.expect(400);
-        let contradictory = json!({ "failed": [{ "park": true, "delay_ms": 1 }] });
-        in_wake(server, "s/release", &wake, contradictory).await.expect(400);
-        call(server, "POST", "s/pause", &Value::Null).await.expect(503);
-    });
+            let unknown = pull_wake(json!({ "pattern": "a", "start": "soon" }));
+            call(server, "PUT", "t", &unknown).await.expect(400);
+            let contradictory = json!({ "failed": [{ "park": true, "delay_ms": 1 }] });
+            in_wake(server, "s/release", &wake, contradictory).await.expect(400);
+        },
+    );
 }

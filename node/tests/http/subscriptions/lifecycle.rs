@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{ROOT, WAKE_STREAM, call, claim, describe, link, pull_wake, send, subscribe};
-use crate::server::{Server, with_config, with_server};
+use super::{WAKE_STREAM, call, claim, describe, link, pull_wake, send, subscribe};
+use crate::server::{Server, with_server};
 
 #[test]
 fn a_put_creates_or_confirms_the_normalized_configuration() {
@@ -156,25 +156,4 @@ fn the_list_of_subscriptions_is_paged_by_id() {
             assert_eq!((&page["next_cursor"], &page["has_more"]), (&ids[1], &json!(has_more)));
         }
     });
-}
-
-#[test]
-fn subscriptions_require_their_log_format() {
-    with_config(
-        |config| config.raft.log_format = 6,
-        async |server: &Server| {
-            let config = pull_wake(json!({ "streams": ["a"] })).to_string();
-            let subscription = format!("{ROOT}/s");
-            let requests = [
-                ("PUT", subscription.as_str()),
-                ("DELETE", subscription.as_str()),
-                ("GET", "/v1/stream/__ds/jwks.json"),
-                ("POST", "/cluster/rotate-webhook-key"),
-            ];
-            let replies = requests.map(|(method, path)| send(server, "", method, path, config.as_bytes()));
-            for reply in futures_util::future::join_all(replies).await {
-                assert_eq!(reply.outcome(), (503, "upgrade_unfinished"));
-            }
-        },
-    );
 }

@@ -1,11 +1,10 @@
 //! Changes of a subscription, its cursors and its wakes.
 
-use node::stream::LOG_FORMAT_POOLS;
 use serde_json::{Value, json};
 
 use super::{
-    admit_loopback, call, claim, describe, done, in_wake, link, offset, pools::write, pull_wake, receiver::Receiver,
-    send, status, subscribe, webhooks::webhook,
+    admit_loopback, call, claim, describe, done, in_wake, link, offset, pools::write, receiver::Receiver, send, status,
+    subscribe, webhooks::webhook,
 };
 use crate::server::{Server, with_config, with_server};
 
@@ -118,32 +117,5 @@ fn an_ended_wake_fences_its_worker_and_is_no_failure() {
         );
         claim(server, "s", "next").await.expect(200);
         assert_eq!(describe(server, "s").await["status"], "active");
-    });
-}
-
-#[test]
-fn before_log_format_9_a_subscription_has_one_wake_and_cannot_be_changed() {
-    let deferred = |config: &mut node::config::Config| config.raft.log_format = u64::from(LOG_FORMAT_POOLS) - 1;
-    with_config(deferred, async |server: &Server| {
-        subscribe(server, "s", json!({ "pattern": "chat/*" })).await;
-        let pool = pull_wake(json!({ "pattern": "chat/*", "concurrency": 2 }));
-        for (method, path, body) in [("PUT", "pool", pool), ("PATCH", "s", json!({ "concurrency": 2 }))] {
-            assert_eq!(
-                call(server, method, path, &body).await.outcome(),
-                (503, "upgrade_unfinished")
-            );
-        }
-        write(server, &["a"]).await;
-        let wake = claim(server, "s", "w").await.expect(200);
-        assert_eq!(status(server, "s").await["wakes"][0]["worker"], "w");
-        let ended = in_wake(
-            server,
-            "s/ack",
-            &wake,
-            json!({ "done": true, "failed": [{ "delay_ms": 60_000 }] }),
-        )
-        .await;
-        assert_eq!(ended.expect(200), json!({ "ok": true, "next_wake": true }));
-        claim(server, "s", "w").await.expect(200);
     });
 }

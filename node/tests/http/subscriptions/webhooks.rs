@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use net::clock::Clock;
 use net_testkit::TestClock;
-use node::{config::Config, server::Environment, webhook::Jwks};
+use node::{server::Environment, webhook::Jwks};
 use node_testkit::time::ManualClock;
 use serde_json::{Value, json};
 
@@ -177,20 +177,6 @@ fn an_invalid_provisional_result_is_rejected() {
 }
 
 #[test]
-fn a_provisional_result_needs_log_format_12() {
-    let configure = |config: &mut Config| {
-        admit_loopback(config);
-        config.raft.log_format = 11;
-    };
-    with_config(configure, async |server: &Server| {
-        let wake = pending(server).await.next().await;
-        assert_eq!(wake.body["provisional_results"], Value::Null);
-        let reply = in_wake(server, "s/callback", &wake.body, failed_at(2, "done")).await;
-        assert_eq!(reply.outcome(), (503, "upgrade_unfinished"));
-    });
-}
-
-#[test]
 fn a_callback_ends_the_wake_once() {
     with_config(admit_loopback, async |server: &Server| {
         let wake = pending(server).await.next().await.respond(202, "").await;
@@ -233,27 +219,6 @@ fn a_failed_delivery_is_reported_and_retried() {
         retry.respond(200, DONE).await;
         let recovered = until(server, &format!("{ROOT}/s"), |found| found["status"] == "active").await;
         assert_eq!(recovered["streams"], json!([link("chat/a", "glob", 5)]));
-    });
-}
-
-#[test]
-fn before_log_format_9_a_failed_stream_fails_the_whole_wake() {
-    let configure = |config: &mut Config| {
-        admit_loopback(config);
-        config.raft.log_format = 8;
-    };
-    with_config(configure, async |server: &Server| {
-        let receiver = pending(server).await;
-        let report = json!({ "done": true, "failed": [{ "stream": "chat/a" }] });
-        receiver.next().await.respond(200, &report.to_string()).await;
-        let _retry = receiver.next().await;
-        assert_eq!(
-            describe(server, "s").await["streams"],
-            json!([link("chat/a", "glob", 0)])
-        );
-        let page = send(server, "", "GET", "/cluster/subscriptions", b"").await.expect(200);
-        let error = &page["subscriptions"][0]["last_error"];
-        assert_eq!(error, "the receiver reported that a stream has failed");
     });
 }
 

@@ -1,10 +1,9 @@
 //! `Stream-Claim` and `Stream-Discard`.
 
-use node::stream::LOG_FORMAT_ATTEMPTS;
 use node_testkit::cluster::{EDGE, TestCluster};
 
-use super::{CREATE, FOREIGN, INCARNATION, summary, token};
-use crate::server::{Server, TEXT, with_config, with_server, within};
+use super::{CREATE, INCARNATION, summary, token};
+use crate::server::{Server, TEXT, with_server, within};
 
 const CLAIM: (&str, &str) = ("stream-claim", "true");
 const DISCARD: (&str, &str) = ("stream-discard", "true");
@@ -85,23 +84,4 @@ fn a_discard_deletes_only_an_open_stream_without_forks() {
         assert_eq!(edge.read("a").await, "answer");
         cluster.end().await;
     });
-}
-
-#[test]
-fn both_need_their_log_format() {
-    let table: &[Step<'_>] = &[
-        ("PUT", "a", &TEXT, "", "201"),
-        ("POST", "a", &[CLAIM, seq("1")], "", "503 upgrade_unfinished"),
-        (
-            "DELETE",
-            "a",
-            &[DISCARD, (INCARNATION, FOREIGN)],
-            "",
-            "503 upgrade_unfinished",
-        ),
-    ];
-    with_config(
-        |config| config.raft.log_format = (LOG_FORMAT_ATTEMPTS - 1).into(),
-        async |server| steps(server, table).await,
-    );
 }

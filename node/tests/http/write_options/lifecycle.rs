@@ -10,7 +10,7 @@ use node_testkit::{
 };
 
 use super::{CREATE, FOREIGN, INCARNATION, summary};
-use crate::server::{Server, TEXT, header, with_config, with_server, within};
+use crate::server::{Server, TEXT, header, with_server, within};
 
 const REASON: &str = "stream-close-reason";
 const IDLE: (&str, &str) = ("stream-idle-timeout", "3");
@@ -225,33 +225,4 @@ fn an_invalid_header_is_named() {
         }
         assert_eq!(server.read("log").await, "");
     });
-}
-
-#[test]
-fn the_headers_are_rejected_until_the_upgrade_is_finished() {
-    with_config(
-        |config| config.raft.log_format = 9,
-        async |server| {
-            server.create("log").await;
-            let requests: [(&str, &str, &[_], &[u8]); 6] = [
-                ("PUT", "new", &[IDLE], b""),
-                ("PUT", "new", &[IDLE, ("stream-forked-from", "/v1/stream/log")], b""),
-                ("POST", "new", &[IDLE, CREATE, TEXT[0]], b"a"),
-                ("POST", "log", &[KEEP_ALIVE], b""),
-                ("POST", "log", &[CLOSE, (REASON, "failed")], b""),
-                ("POST", "log", &TRANSIENT, b"a"),
-            ];
-            for (method, path, headers, body) in requests {
-                assert_eq!(
-                    summary(&server.call(method, path, headers, body).await),
-                    "503 upgrade_unfinished",
-                    "{headers:?}"
-                );
-            }
-            assert_eq!(
-                summary(&server.call("POST", "log", &[CLOSE, (REASON, "complete")], b"").await),
-                "204"
-            );
-        },
-    );
 }

@@ -1,5 +1,8 @@
 //! `PATCH` of streams and buckets.
 
+use node::stream::{Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome};
+
+use crate::pages::fixture::{Fixture, with_untimed_fixture};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -95,10 +98,30 @@ fn a_new_age_limit_uses_the_commit_times_of_existing_appends() {
     });
 }
 
+/// Publishes the snapshot `state` at offset 1, as release 0.3.0 did.
+async fn publish_unrecorded(fixture: &Fixture, stream: &str) {
+    let propose = |op, body| fixture.propose(stream, Op::Snapshot(op), body);
+    let offset = Offset(1);
+    let begun = propose(SnapshotOp::Begin { offset, if_match: None }, b"").await;
+    let Outcome::Snapshot(SnapshotOutcome::Begun { blob }) = begun else {
+        panic!("{begun:?}");
+    };
+    propose(SnapshotOp::Part { blob, at: 0 }, b"state").await;
+    let publish = Publish {
+        blob,
+        offset,
+        len: 5,
+        content_type: "text/plain".to_owned(),
+        digest: [0; 32],
+        trim: false,
+    };
+    propose(SnapshotOp::Publish(publish), b"").await;
+}
+
 #[test]
-fn the_loss_of_a_snapshot_from_before_log_format_10_is_reported() {
+fn the_loss_of_a_snapshot_that_its_row_does_not_record_is_reported() {
     with_fixture(
-        |config| config.raft.log_format = 9,
+        |_| {},
         async |fixture| {
             let streams = [
                 ("appended", (BYTES, "4")),
@@ -108,13 +131,10 @@ fn the_loss_of_a_snapshot_from_before_log_format_10_is_reported() {
             for (stream, limit) in streams {
                 let server = &fixture.server;
                 server.call("PUT", stream, &[TEXT[0], limit], b"a").await;
-                let path = format!("/v1/snapshot/{stream}?offset=1");
-                assert_eq!(server.call_at("PUT", &path, &TEXT, b"state").await.status(), 204);
+                publish_unrecorded(fixture, stream).await;
                 server.append(stream, b"b").await;
             }
-            fixture
-                .restart(|config| config.raft.log_format = node::stream::LOG_FORMAT.into())
-                .await;
+            fixture.restart(|_| {}).await;
             for (stream, _) in streams {
                 assert_eq!(fixture.server.read(&format!("{stream}?offset=snapshot")).await, "state");
             }
@@ -131,34 +151,34 @@ fn the_loss_of_a_snapshot_from_before_log_format_10_is_reported() {
 
 #[test]
 fn limits_apply_to_cold_data_and_to_data_from_before_the_upgrade() {
-    with_fixture(
-        |config| config.raft.log_format = 5,
-        async |fixture| {
-            fixture.server.call("PUT", "log", &TEXT, b"old").await;
+    with_untimed_fixture(async |fixture| {
+        let mut log = fixture.create_untimed("log", "text/plain").await;
+        fixture.append_untimed(&mut log, &["old"]).await;
+        fixture.advance_clock(10_000);
+        fixture
+            .restart(|config| config.raft = crate::server::single_node().raft)
+            .await;
+        let upgraded_ms = fixture.now_ms();
+        for body in ["aa", "bb", "cc", "dd"] {
             fixture.advance_clock(10_000);
-            fixture.restart(|config| config.raft.log_format = 6).await;
-            let upgraded_ms = fixture.now_ms();
-            for body in ["aa", "bb", "cc", "dd"] {
-                fixture.advance_clock(10_000);
-                fixture.server.append("log", body.as_bytes()).await;
-            }
-            fixture.tier().await;
-            fixture.restart(|_| {}).await;
-            let age = (fixture.now_ms() - upgraded_ms) / 1000;
-            let table = [
-                (AGE, age + 1, "oldaabbccdd"),
-                (AGE, age, "aabbccdd"),
-                (AGE, age - 19, "bbccdd"),
-                (BYTES, 3, "ccdd"),
-            ];
-            for (name, limit, expected) in table {
-                let limit = limit.to_string();
-                let patched = fixture.server.call("PATCH", "log", &[(name, &limit)], b"").await;
-                assert_eq!(summary(&patched), "204");
-                assert_eq!(fixture.server.read("log").await, expected, "{name}: {limit}");
-            }
-        },
-    );
+            fixture.server.append("chat/log", body.as_bytes()).await;
+        }
+        fixture.tier().await;
+        fixture.restart(|_| {}).await;
+        let age = (fixture.now_ms() - upgraded_ms) / 1000;
+        let table = [
+            (AGE, age + 1, "oldaabbccdd"),
+            (AGE, age, "aabbccdd"),
+            (AGE, age - 19, "bbccdd"),
+            (BYTES, 3, "ccdd"),
+        ];
+        for (name, limit, expected) in table {
+            let limit = limit.to_string();
+            let patched = fixture.server.call("PATCH", "chat/log", &[(name, &limit)], b"").await;
+            assert_eq!(summary(&patched), "204");
+            assert_eq!(fixture.server.read("chat/log").await, expected, "{name}: {limit}");
+        }
+    });
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A server as the bulk commands use it: concurrent requests that are safe to repeat.
 
-use std::{cell::Cell, rc::Rc, time::Duration};
+use std::{rc::Rc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -68,8 +68,6 @@ pub struct Remote {
     pub(crate) server: Box<dyn Transport>,
     pub(crate) console: Rc<dyn Console>,
     capabilities: OnceCell<Option<Capabilities>>,
-    /// During an upgrade: a read on the copy route has met a node of an earlier version.
-    pub(crate) has_old_node: Cell<bool>,
 }
 
 impl Remote {
@@ -79,7 +77,6 @@ impl Remote {
             server,
             console,
             capabilities: OnceCell::new(),
-            has_old_node: Cell::new(false),
         }
     }
 
@@ -126,7 +123,9 @@ impl Remote {
         let ask = || async {
             let url = target::stream(self.url(), "/v1/copy")?;
             match self.call(|| Request::get(&url)).await {
-                Ok(response) => Ok(serde_json::from_slice(response.body()).ok()),
+                Ok(response) => Ok(serde_json::from_slice(response.body())
+                    .ok()
+                    .filter(|it: &Capabilities| it.is_upgraded)),
                 // Servers reject an unknown path in many ways. Wrong credentials also fail the next request.
                 Err(failure) if failure.status().is_some() && !failure.is_transient() => Ok(None),
                 Err(failure) => Err::<Option<Capabilities>, Failure>(failure),

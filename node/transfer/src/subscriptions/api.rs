@@ -1,4 +1,4 @@
-//! Requests to the subscriptions of a server, which may be of an earlier version.
+//! Requests to the subscriptions of a server, which may be another implementation of the protocol.
 
 use bytes::Bytes;
 use http::{Method, Request, Uri};
@@ -17,9 +17,9 @@ use crate::{
     },
 };
 
-/// Whether the server has no such feature: it is another implementation, an earlier version, or not yet upgraded.
+/// Whether the server has no such feature: it is another implementation.
 pub(super) fn is_unsupported(failure: &Failure) -> bool {
-    matches!(failure.status(), Some(400 | 404 | 405 | 501)) || failure.code() == "upgrade_unfinished"
+    matches!(failure.status(), Some(400 | 404 | 405 | 501))
 }
 
 pub(super) fn is_denied(failure: &Failure) -> bool {

@@ -111,12 +111,7 @@ impl Definition {
 
     async fn create(&self, api: Api<'_>, transfer: &Transfer) -> Result<(), Failure> {
         // In one step where that is possible, so that an interrupted transfer leaves no running subscription.
-        if api
-            .remote
-            .capabilities()
-            .await?
-            .is_some_and(|server| server.is_upgraded)
-        {
+        if api.remote.capabilities().await?.is_some() {
             let start = if self.starts_at_earliest { "earliest" } else { "now" };
             return self.put(api, json!({ "start": start, "start_paused": true })).await;
         }

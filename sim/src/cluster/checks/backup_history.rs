@@ -14,7 +14,7 @@ use node::config::Config;
 use node::identity::UniqueId;
 use node::ids::GroupId;
 use node::replication::GroupView;
-use node::stream::{LOG_FORMAT_ATTEMPTS, Offset, StreamName, StreamRow};
+use node::stream::{Offset, StreamName, StreamRow};
 use rand::seq::IteratorRandom;
 use storage::cold::ColdStore;
 
@@ -355,7 +355,7 @@ fn check_restarted_ttls(cluster: &Cluster, node: &Node, group: GroupId) {
     };
     let (membership, view) = (&node.service().membership, node.groups().view(group));
     let has_restored = membership.restored().is_some() && membership.status().bootstrapped;
-    if !has_restored || membership.log_format() < LOG_FORMAT_ATTEMPTS || !cluster.has_right_clocks() {
+    if !has_restored || !cluster.has_right_clocks() {
         return;
     }
     let now_ms = view.now_ms();

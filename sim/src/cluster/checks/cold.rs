@@ -13,8 +13,7 @@ use super::leaks::{NO_HOLDER, holders_for};
 use crate::cluster::{Cluster, Exemption};
 use crate::engine::nanos;
 use crate::invariant::{
-    OfGroup, Referring, Violation, compression_deferral, incomplete_backup, object_reference_integrity, unowned_object,
-    violated,
+    OfGroup, Referring, Violation, incomplete_backup, object_reference_integrity, unowned_object, violated,
 };
 
 /// The names in the cold store at the last check. Most are there at the next one, too, and need not be parsed again.
@@ -85,11 +84,6 @@ pub(super) fn check_cold_store(cluster: &Cluster, every: Duration) -> Result<(),
         };
         running = Some(cluster_id.0);
         let groups = node.groups();
-        // A node that leads is a member, unlike one that waits to join or was removed.
-        let leads = || groups.ids().any(|group| groups.leading_term(group).is_some());
-        let lacks_compression = cluster.shape().earlier_log_format() < node::stream::LOG_FORMAT_STORAGE.into();
-        let is_old_member = lacks_compression && machine.state().runs_old_version && leads();
-        compression_deferral::check(cluster.cold().compressed_puts(), is_old_member.then_some(machine.id))?;
         for group in groups.ids() {
             // The applied entry first: references may be newer, never older.
             if let Some(applied) = groups.applied(group).filter(|_| !groups.view(group).is_released()) {

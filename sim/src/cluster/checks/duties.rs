@@ -9,7 +9,7 @@ use node::config::ColdBackend;
 use node::ids::GroupId;
 use node::objects::named;
 use node::replication::Duty;
-use node::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
+use node::stream::{StreamName, group_of};
 
 use super::chunks::hot_chunks;
 use crate::cluster::Cluster;
@@ -73,12 +73,11 @@ fn duties_of(node: &Node, uses_store: bool) -> Vec<(Duty, Option<GroupId>, u64)>
     let (config, groups) = (&node.service().config, node.groups());
     let mut duties = vec![(Duty::Compaction, None, 0), (Duty::Joining, None, 0)];
     duties.extend((config.journal.scrub_rate > 0).then_some((Duty::Scrub, None, 0)));
-    let has_erasures = node.service().membership.log_format() >= LOG_FORMAT_STORAGE;
     for group in groups.ids() {
         let Some(term) = groups.leading_term(group) else {
             continue;
         };
-        if has_erasures && group == group_of(&StreamName::erasure(), groups.count()) {
+        if group == group_of(&StreamName::erasure(), groups.count()) {
             duties.push((Duty::Erasure, None, term));
         }
         if uses_store {

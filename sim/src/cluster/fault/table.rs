@@ -18,7 +18,7 @@ use crate::cluster::operator::procedures::{
 };
 use crate::cluster::operator::{admin_http, moves, operations};
 use crate::cluster::store_access::Denied;
-use crate::cluster::{chunks, truncation, upgrade};
+use crate::cluster::{chunks, truncation};
 use crate::disk::{FailSync, MisdirectedWrite};
 use crate::engine::Down;
 
@@ -81,9 +81,8 @@ faults! { |cluster|
     /// The process is suspended; its connections stay open.
     Freeze(target: Target) = "freeze", healed by THAW => cluster.each(target, |it| it.freeze(cluster.engine()));
 
-    /// The node is upgraded: it restarts as the current version, with the index layout of an earlier one.
-    OldIndex(target: Target) = "old-index", healed by RESTART
-        => cluster.each(target, |it| upgrade::downgrade_index(cluster, it.id));
+    /// The node is upgraded: it restarts as the current version.
+    Upgrade(target: Target) = "upgrade", healed by RESTART => cluster.each(target, |it| cluster.upgrade(it.id));
 
     // The network.
 

@@ -31,7 +31,6 @@ use crate::cluster::checks::chunks::unrepaired_on;
 use crate::cluster::checks::convergence::{first_disputed, placement_problem};
 use crate::cluster::fault::{Fault, Target};
 use crate::cluster::replicas::machine_of;
-use crate::cluster::upgrade::downgrade_index;
 use crate::cluster::{Cluster, Exemption};
 use crate::engine::{Down, HostId};
 use crate::thread_bound::ThreadBound;
@@ -173,11 +172,11 @@ impl Operator {
     /// Finishes what others have begun, as the manual demands before a procedure. Returns `false` if a node is given up meanwhile.
     async fn take_over(&self) -> bool {
         self.agenda().waiting_since_ns = self.now_ns();
-        // First, because an earlier version may reject the operations that are pending.
+        // First, because a procedure may need the newest log format.
         for id in self.shuffled(1..=self.shape().nodes) {
             if self.runs_earlier_version(id) {
                 self.shut_down(id).await;
-                downgrade_index(self, id);
+                self.upgrade(id);
                 self.release(id);
                 self.sleep(POLL * 5).await;
             }

@@ -9,13 +9,9 @@ use node::admin_api::{AdminRequest, OperationList, Role};
 use node::identity::{Profile, UniqueId};
 use node::ids::{GroupId, MemberId, NodeId};
 use node::operations::{AdminRequestError, AdminRequestRefused, Duty, Infeasible};
-use node::stream::LOG_FORMAT_PLACEMENT;
 use serde::Deserialize;
 
 use placement::Placement;
-
-/// The log format from which a node supports membership changes.
-pub(crate) const LOG_FORMAT_MEMBERSHIP_CHANGES: u8 = 5;
 
 /// The parts of the stored roster that the rules depend on.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -57,7 +53,6 @@ pub(crate) struct Connectivity {
     pub(super) voters: Vec<Option<Vec<NodeId>>>,
     /// The term and the leader of each group.
     pub(super) leaders: Vec<(u64, Option<MemberId>)>,
-    pub(super) log_format: u8,
     /// The groups with a voter that is no peer any more.
     pub(super) with_former_voters: BTreeSet<GroupId>,
 }
@@ -191,8 +186,6 @@ impl Model<'_> {
                     lacks_quorum(voters) || voters.is_empty() || connectivity.with_former_voters.contains(group)
                 })
             }
-            (Infeasible::PlacementUnsupported, _) => connectivity.log_format < LOG_FORMAT_PLACEMENT,
-            (Infeasible::Unsupported(_), _) => connectivity.log_format < LOG_FORMAT_MEMBERSHIP_CHANGES,
             _ => false,
         }
     }
@@ -248,7 +241,6 @@ mod tests {
             reachable: [1, 2].map(MemberId).into(),
             voters: vec![Some([1, 2, 3].map(NodeId).into())],
             leaders: Vec::new(),
-            log_format: LOG_FORMAT_MEMBERSHIP_CHANGES,
             with_former_voters: BTreeSet::new(),
         };
         (roster, connectivity)

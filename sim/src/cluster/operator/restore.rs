@@ -127,11 +127,7 @@ pub async fn prepare_restore_to(cluster: &Cluster, at_ms: Option<u64>) -> Result
         cluster.kill(first.id, Down::Crash);
         match ended {
             Ok(found) => {
-                let mut state = cluster.state();
-                for group in found.groups {
-                    let shared = cluster.checks().comes_back(group.group.0, group.index, at_ms.is_some());
-                    state.applied_marks.insert(group.group.0, shared);
-                }
+                record_restored(cluster, &found, at_ms.is_some());
                 return Ok(());
             }
             Err(failed) => error = failed,
@@ -139,6 +135,15 @@ pub async fn prepare_restore_to(cluster: &Cluster, at_ms: Option<u64>) -> Result
         cluster.sleep(Duration::from_millis(500)).await;
     }
     Err(error)
+}
+
+/// Records the entries to which the groups come back.
+pub(super) fn record_restored(cluster: &Cluster, found: &restore::Found, is_rewound: bool) {
+    let mut state = cluster.state();
+    for group in &found.groups {
+        let shared = cluster.checks().comes_back(group.group.0, group.index, is_rewound);
+        state.applied_marks.insert(group.group.0, shared);
+    }
 }
 
 /// The result of a command whose machine may have gone down.

@@ -54,7 +54,6 @@ pub(super) fn connectivity(node: &Node) -> Connectivity {
         reachable: connected.map(|peer| peer.member_id).chain([node.member_id()]).collect(),
         voters: voters.collect(),
         leaders: leaders.collect(),
-        log_format: status.membership.log_format,
     }
 }
 

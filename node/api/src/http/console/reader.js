@@ -174,9 +174,6 @@ export class StreamReader extends EventTarget {
       throw error;
     }
     const { headers } = response;
-    if (!headers.has("stream-incarnation")) {
-      throw new Refused(response.status, undefined, "a node of an earlier version handled this request; reload when it is upgraded");
-    }
     this.incarnation ??= headers.get("stream-incarnation");
     this.earliest = Math.max(this.earliest, bytesBefore(headers.get("stream-earliest-offset")));
     this.tail = Math.max(this.tail, bytesBefore(headers.get("stream-next-offset")));

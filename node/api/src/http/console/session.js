@@ -24,8 +24,6 @@ export const session = {
   rejection: undefined,
 };
 
-/** Assumed if a load balancer routes the request to a node of an earlier version. */
-const UNREPORTED = { permissions: ["read", "append", "create", "delete", "metrics"] };
 
 let latest, fingerprint;
 
@@ -34,8 +32,8 @@ export async function refreshSession() {
   const request = (latest = Symbol());
   let found, rejection;
   try {
-    const { status, body } = await get(PERMISSIONS_PATH, { as: "text", accepts: [404] });
-    found = status === 404 ? { ...UNREPORTED, access_control: hasToken() } : JSON.parse(body);
+    const { body } = await get(PERMISSIONS_PATH, { as: "text" });
+    found = JSON.parse(body);
   } catch (error) {
     [found, rejection] = [{ access_control: true, permissions: [] }, error];
   }

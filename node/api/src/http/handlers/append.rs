@@ -65,7 +65,6 @@ pub(super) async fn keep_alive(scope: &Scope<'_>, stream: StreamName, body: &Byt
         let message = "Stream-Keep-Alive cannot be combined with a body; every append restarts the idle timeout";
         return Err(ErrorCode::BadHeader.with_message(message));
     }
-    conditions::require_lifecycle(cx).await?;
     let mut command = Command::new(stream, Op::KeepAlive, Bytes::new());
     command.options.incarnation = options.incarnation;
     conditions::check_command(cx, options.if_none_match.as_ref(), &command).await?;
@@ -84,7 +83,6 @@ pub(super) async fn claim(
         return Err(ErrorCode::BadHeader.with_message(message));
     }
     debug_assert!(append.is_claim(0), "the parser has accepted a claim without Stream-Seq");
-    conditions::require_attempts(scope.cx).await?;
     attempt(scope, &mut command(scope.options, stream, append, Bytes::new()), held).await
 }
 
@@ -135,7 +133,7 @@ async fn attempt(scope: &Scope<'_>, command: &mut Command, held: &mut Reservatio
     if !options.lifecycle.is_transient {
         return result;
     }
-    // Earlier versions ignore the header, so a client relies on its guarantees only if it is confirmed.
+    // Other servers ignore the header, so a client relies on its guarantees only if it is confirmed.
     let mut written = result.map_err(|error| error.with_header(PRODUCER_TRANSIENT, TRUE))?;
     written.is_transient = true;
     Ok(written)

@@ -5,7 +5,7 @@ use http::{Response, StatusCode, request::Parts};
 use http_body::Body;
 use node_model::stream::{BucketOutcome, BucketRefusal, Retention};
 
-use super::{conditions, context::Context};
+use super::context::Context;
 use crate::http::{
     body,
     errors::{ApiError, ErrorCode},
@@ -41,7 +41,6 @@ pub(super) async fn bucket(
             made
         }
         BucketRequest::SetRetention { change } => {
-            conditions::require_upgrade(cx).await?;
             let set = cx.node.buckets.set_retention(bucket, change, cx.deadline()).await;
             if let Ok(BucketOutcome::Exists { retention, .. }) = set {
                 let mut response = response::empty(StatusCode::NO_CONTENT);

@@ -160,9 +160,7 @@ fn preferred_wait(headers: &http::HeaderMap) -> Option<Duration> {
 
 fn not_backed_up(error: BackupNowError) -> ApiError {
     let code = match error {
-        BackupNowError::Disabled | BackupNowError::Unsupported(_) | BackupNowError::NotRestorable { .. } => {
-            ErrorCode::AdminRequestRefused
-        }
+        BackupNowError::Disabled | BackupNowError::NotRestorable { .. } => ErrorCode::AdminRequestRefused,
         BackupNowError::NoLeader(_) => ErrorCode::NoLeader,
         BackupNowError::Incomplete { .. } => ErrorCode::ColdUnreachable,
     };
@@ -171,7 +169,6 @@ fn not_backed_up(error: BackupNowError) -> ApiError {
 
 fn erasure_failed(error: ErasureError) -> ApiError {
     let code = match error {
-        ErasureError::UpgradeUnfinished(_) => ErrorCode::UpgradeUnfinished,
         ErasureError::Write(WriteError::Unknown { .. }) => ErrorCode::OutcomeUnknown,
         _ => ErrorCode::NoLeader,
     };

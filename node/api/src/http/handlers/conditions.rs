@@ -2,69 +2,13 @@
 
 use std::sync::Arc;
 
-use node_dataplane::service::{
-    Expected, Query,
-    log_format::{self, UpgradeUnfinished},
-    reader::Head,
-};
+use node_dataplane::service::{Expected, Query, reader::Head};
 use node_model::stream::{
-    Command, Condition, IncarnationToken, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY,
-    LOG_FORMAT_STORAGE, LifecycleOptions, Op, ReadPosition, StreamName, StreamPosition, StreamRow, same_content_type,
+    Command, Condition, IncarnationToken, Op, ReadPosition, StreamName, StreamPosition, StreamRow, same_content_type,
 };
 
 use super::context::Context;
-use crate::http::{
-    errors::ApiError,
-    refusal,
-    request::{Write, WriteAction},
-};
-
-async fn require(cx: &Context, log_format: u8) -> Result<(), UpgradeUnfinished> {
-    log_format::wait_for(&cx.node.membership, log_format).await
-}
-
-/// Fails unless the cluster has negotiated [`LOG_FORMAT_HISTORY`].
-pub(super) async fn require_upgrade(cx: &Context) -> Result<(), ApiError> {
-    let negotiated = require(cx, LOG_FORMAT_HISTORY).await;
-    negotiated.map_err(|_| refusal::upgrade_unfinished())
-}
-
-/// Fails unless the cluster has negotiated [`LOG_FORMAT_ENDINGS`].
-pub(super) async fn require_lifecycle(cx: &Context) -> Result<(), ApiError> {
-    let negotiated = require(cx, LOG_FORMAT_ENDINGS).await;
-    negotiated.map_err(refusal::lifecycle_unsupported)
-}
-
-/// Fails unless the cluster has negotiated [`LOG_FORMAT_ATTEMPTS`].
-pub(super) async fn require_attempts(cx: &Context) -> Result<(), ApiError> {
-    let negotiated = require(cx, LOG_FORMAT_ATTEMPTS).await;
-    negotiated.map_err(refusal::attempts_unsupported)
-}
-
-/// Fails unless the options of an authorized write are valid, and the cluster supports them.
-pub(super) async fn require_support(cx: &Context, write: &Write) -> Result<(), ApiError> {
-    write.require_valid()?;
-    if matches!(write.action, WriteAction::Discard) {
-        require_attempts(cx).await?;
-    }
-    if write.options.lifecycle != LifecycleOptions::default() {
-        require_lifecycle(cx).await?;
-    }
-    let creation = match &write.action {
-        // Its token is compared with a row, and enters no command.
-        WriteAction::Fork(_) => return Ok(()),
-        WriteAction::Create(creation) | WriteAction::AppendOrCreate(_, creation) => Some(creation),
-        _ => None,
-    };
-    if creation.is_some_and(|creation| creation.start.is_some()) {
-        let negotiated = require(cx, LOG_FORMAT_STORAGE).await;
-        negotiated.map_err(|_| refusal::upgrade_unfinished())?;
-    }
-    if write.options.incarnation.is_some() || creation.is_some_and(|creation| creation.json_mode) {
-        require_upgrade(cx).await?;
-    }
-    Ok(())
-}
+use crate::http::{errors::ApiError, refusal, request::Write};
 
 /// Turns the offset in `If-Match` into entity tags, which the state machine compares.
 pub(super) async fn resolve_offset(cx: &Context, write: &mut Write) -> Result<(), ApiError> {
@@ -79,7 +23,7 @@ pub(super) async fn resolve_offset(cx: &Context, write: &mut Write) -> Result<()
     }
     // Otherwise a successor would reject it as a conflict, which its writer would try to resolve.
     write.options.incarnation = write.options.incarnation.or(token.and(Some(head.token)));
-    require_upgrade(cx).await
+    Ok(())
 }
 
 /// The state of a stream, which must be as `expected`.

@@ -5,11 +5,9 @@ use futures_util::{StreamExt, stream};
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 use node_dataplane::copy_api::{self, Capabilities, HEAD_BYTES_MAX, Import};
-use node_dataplane::service::{
-    Expected, Query, ReadFailure, claim_order, copy::PageRequest, log_format, read::Reading,
-};
+use node_dataplane::service::{Expected, Query, ReadFailure, claim_order, copy::PageRequest, read::Reading};
 use node_model::stream::{
-    Command, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_REWIND, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
+    Command, LOG_FORMAT_REWIND, Op, Outcome, ReadPosition, Refusal, StreamName, copy::fingerprint,
 };
 use node_policy::access::{Account, Grant, Quota, Right, Target};
 use serde_json::json;
@@ -30,7 +28,6 @@ use crate::http::{
 /// `grant` is `None` on a node without access rules.
 pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpResult {
     let membership = &cx.node.membership;
-    let is_upgraded = log_format::wait_for(membership, LOG_FORMAT_ATTEMPTS).await.is_ok();
     let Some(cluster) = membership.status().cluster.filter(|_| membership.is_member()) else {
         return Err(ErrorCode::NoLeader.with_message("this node has not joined its cluster yet; retry later"));
     };
@@ -49,7 +46,7 @@ pub(super) async fn capabilities(cx: &Context, grant: Option<&Grant>) -> HttpRes
     let capabilities = Capabilities {
         // The id itself requires the permission `metrics`.
         cluster: fingerprint(&cluster.0),
-        is_upgraded,
+        is_upgraded: true,
         is_permitted: grant.is_none_or(|grant| rights.all(|right| grant.check(right, Target::Any).is_ok())),
         is_protected: Some(is_protected),
         revoked_tokens: Some(revoked),
@@ -99,7 +96,6 @@ pub(super) async fn import(
 ) -> HttpResult {
     let expected = headers::incarnation(&head.headers)?;
     let is_conditional = headers::flag(&head.headers, &STREAM_IF_UNMODIFIED, "Stream-If-Unmodified")?;
-    conditions::require_attempts(cx).await?;
     let (mut import, data, mut held) = receive(cx, head, body).await?;
     import.records_end = cx.node.membership.log_format() >= LOG_FORMAT_REWIND;
     let (row, position) = conditions::row(cx, &name, expected).await?;
@@ -119,12 +115,7 @@ pub(super) async fn import(
     if is_conditional {
         claim_order::make_conditional(&mut command);
     }
-    // The leader decides, but one of version 0.5.0 ignores the condition.
-    let outcome = match claim_order::rejection(&row).filter(|_| is_conditional) {
-        Some(rejection) => rejection,
-        None => submit(cx, head, quotas, &mut command).await?,
-    };
-    match outcome {
+    match submit(cx, head, quotas, &mut command).await? {
         Outcome::Appended { position, .. } => {
             let mut response = response::at_position(StatusCode::NO_CONTENT, &position);
             let earliest = value(position.earliest);

@@ -44,11 +44,7 @@ pub(super) async fn create(
         body = json::read(body, cx.json_limits, held).await?;
     }
     let (content_type, lifetime) = (create.content_type.clone(), create.lifetime);
-    let sequence = cx
-        .node
-        .create_sequence(sequence, !body.is_empty() || create.closed)
-        .await;
-    let sequence = sequence.map_err(refusal::sequence_unsupported)?;
+    let sequence = sequence.of_create(!body.is_empty() || create.closed);
     let tuple = sequence.producer.clone();
     let op = if sequence.is_empty() && start.is_none() {
         Op::Create(create)

@@ -60,7 +60,7 @@ pub(super) async fn fork(
                 let known = known.map_err(|failure| refusal::read_failed(failure.into()))?;
                 let producer_state = known
                     .and_then(|(now, producer_state)| producer_state.filter(|_| now.incarnation == row.incarnation));
-                // As in `Service::create_sequence`: a request without bytes appends nothing.
+                // As in `SequenceHeaders::of_create`: a request without bytes appends nothing.
                 let appends = !body.is_empty() || request.closed;
                 let tuple = sequence.producer.as_ref().filter(|_| appends);
                 let producer = tuple.and_then(|tuple| find_duplicate(producer_state.as_ref(), tuple));
@@ -115,11 +115,7 @@ pub(super) async fn fork(
         } else {
             body.clone()
         };
-        let sequence = cx
-            .node
-            .create_sequence(sequence.clone(), !first.is_empty() || request.closed)
-            .await;
-        let sequence = sequence.map_err(refusal::sequence_unsupported)?;
+        let sequence = sequence.clone().of_create(!first.is_empty() || request.closed);
         sequence.may_begin().map_err(|refusal| refusal::refused(&refusal))?;
         let tuple = sequence.producer.clone();
         let first = (first, sequence, lifecycle);

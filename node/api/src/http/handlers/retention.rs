@@ -18,7 +18,6 @@ pub(super) async fn set_retention(
     request: RetentionRequest,
 ) -> HttpResult {
     let token = incarnation(&head.headers)?;
-    conditions::require_upgrade(cx).await?;
     let if_none_match = condition(&head.headers, &header::IF_NONE_MATCH)?;
     conditions::check_if_none_match(cx, if_none_match.as_ref(), &stream, token, None).await?;
     let set = retention::set_retention(&cx.node.reader, &stream, &request, token, cx.deadline()).await;

@@ -44,7 +44,6 @@ pub(super) async fn revoke(
         let code = match error {
             RevocationError::Read(error) => return refusal::read_failed(error),
             RevocationError::Write(error) => return refusal::write_failed(error, head),
-            RevocationError::Upgrade(_) => ErrorCode::UpgradeUnfinished,
             RevocationError::LastAdmin | RevocationError::Full | RevocationError::Corrupt(_) => {
                 ErrorCode::AdminRequestRefused
             }

@@ -180,10 +180,6 @@ pub(super) async fn list(cx: &Context, head: &Parts, listing: Listing) -> HttpRe
 /// `GET /v1/stream/__ds/jwks.json`
 pub(super) async fn webhook_keys(cx: &Context) -> HttpResult {
     let subscriptions = &cx.subscriptions;
-    subscriptions
-        .require_upgrade()
-        .await
-        .map_err(errors::upgrade_unfinished)?;
     let keys = subscriptions.keys.jwks(cx.deadline()).await;
     let body = format!("{:#}\n", json!(keys.map_err(|error| errors::keys_failed(&error))?));
     let mut response = response::full(StatusCode::OK, "application/jwk-set+json", body.into());
@@ -195,10 +191,6 @@ pub(super) async fn webhook_keys(cx: &Context) -> HttpResult {
 /// `POST /cluster/rotate-webhook-key`
 pub(super) async fn rotate_webhook_key(cx: &Context) -> Result<Rotation, ApiError> {
     let subscriptions = &cx.subscriptions;
-    subscriptions
-        .require_upgrade()
-        .await
-        .map_err(errors::upgrade_unfinished)?;
     let rotation = subscriptions.keys.rotate(cx.deadline()).await;
     rotation.map_err(|error| errors::keys_failed(&error))
 }

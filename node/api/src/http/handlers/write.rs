@@ -32,7 +32,7 @@ pub(super) async fn single(
     write: Box<Write>,
     body: impl Body<Data = Bytes>,
 ) -> HttpResult {
-    conditions::require_support(cx, &write).await?;
+    write.require_valid()?;
     let (body, mut held) = match write.is_deletion() {
         true => (Bytes::new(), cx.body_budget().reserve()),
         false => cx.collect(body, cx.bodies.limits(&head.headers)).await?,
@@ -45,7 +45,7 @@ pub(super) async fn single(
     Ok(response)
 }
 
-/// Executes a write that is authorized and [supported](conditions::require_support). `held` counts its body.
+/// Executes a write that is authorized and [valid](Write::require_valid). `held` counts its body.
 pub(super) async fn execute(
     cx: &Context,
     head: &Parts,

@@ -136,5 +136,5 @@ pub async fn make_ready(
         reconcile_groups(groups, restored).await?;
     }
     repair_subscriptions(groups, restored, entropy).await?;
-    lifetimes::restart(groups, restored, membership, delay).await
+    lifetimes::restart(groups, restored, delay).await
 }

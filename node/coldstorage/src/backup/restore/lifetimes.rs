@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Quantum};
-use node_dataplane::service::log_format;
-use node_membership::cluster::ClusterMembership;
-use node_model::stream::{Command, LOG_FORMAT_ATTEMPTS, Lifetime, Op, StreamName, StreamRow, group_of};
+use node_model::stream::{Command, Lifetime, Op, StreamName, StreamRow, group_of};
 use node_raftstore::replication::Groups;
 
 use super::{FilledGroups, RestoreError};
@@ -29,8 +27,8 @@ pub(super) struct Lifetimes {
 }
 
 impl Lifetimes {
-    /// Scans all streams. TTLs can restart only if the cluster may use `log_format`.
-    pub(super) async fn of(groups: &Groups, now_ms: u64, log_format: u8) -> Result<Self, RestoreError> {
+    /// Scans all streams.
+    pub(super) async fn of(groups: &Groups, now_ms: u64) -> Result<Self, RestoreError> {
         let groups = groups.clone();
         let scanning = rt::blocking(move || {
             let mut found = Self::default();
@@ -38,7 +36,7 @@ impl Lifetimes {
                 let then_ms = view.now_ms();
                 view.each_stream(|name, row| {
                     if !row.is_tombstone && !row.is_expired(then_ms) {
-                        found.add(name, row, now_ms, log_format);
+                        found.add(name, row, now_ms);
                     }
                     Ok(())
                 })?;
@@ -52,8 +50,8 @@ impl Lifetimes {
             .map_err(RestoreError::Index)
     }
 
-    fn add(&mut self, name: &StreamName, row: &StreamRow, now_ms: u64, log_format: u8) {
-        if matches!(row.lifetime, Lifetime::Ttl { .. }) && log_format >= LOG_FORMAT_ATTEMPTS {
+    fn add(&mut self, name: &StreamName, row: &StreamRow, now_ms: u64) {
+        if matches!(row.lifetime, Lifetime::Ttl { .. }) {
             self.restarted.push(name.clone());
         } else if row.is_expired(now_ms) {
             return self.expired.push(name.clone());
@@ -97,15 +95,8 @@ pub(super) fn sample(names: &[StreamName]) -> String {
 }
 
 /// Restarts the TTLs of filled groups, which are expected to serve after `delay`.
-pub(super) async fn restart(
-    groups: &Groups,
-    filled: &mut FilledGroups,
-    membership: &ClusterMembership,
-    delay: Duration,
-) -> Result<(), RestoreError> {
-    // After a crash, the members may have to agree on the format again. If they do not, the warnings name the streams.
-    let _agreed = log_format::wait_for(membership, LOG_FORMAT_ATTEMPTS).await;
-    let lifetimes = Lifetimes::of(groups, groups.wall_clock_ms(), membership.log_format()).await?;
+pub(super) async fn restart(groups: &Groups, filled: &mut FilledGroups, delay: Duration) -> Result<(), RestoreError> {
+    let lifetimes = Lifetimes::of(groups, groups.wall_clock_ms()).await?;
     for warning in lifetimes.warnings() {
         tracing::warn!(event = "warning", "{warning}");
     }

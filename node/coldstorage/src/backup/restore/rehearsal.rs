@@ -31,7 +31,7 @@ pub(super) async fn rehearse(
     progress: &mut dyn Progress,
 ) -> Result<Carried, RestoreError> {
     let groups = request.start_groups(config, found, backup).await?;
-    let checked = Box::pin(check(config, backup, &groups, request.now_ms, found, progress)).await;
+    let checked = Box::pin(check(backup, &groups, request.now_ms, found, progress)).await;
     groups.shutdown().await;
     drop(groups);
     let mut carried = checked?;
@@ -50,7 +50,6 @@ pub(super) async fn rehearse(
 }
 
 async fn check(
-    config: &Config,
     backup: &Arc<BackupReader>,
     groups: &Groups,
     now_ms: u64,
@@ -72,11 +71,7 @@ async fn check(
             .warnings
             .push(format!("forks that lose inherited data: {}", sample(&forks)));
     }
-    found.warnings.extend(
-        Lifetimes::of(groups, now_ms, config.raft.log_format_max())
-            .await?
-            .warnings(),
-    );
+    found.warnings.extend(Lifetimes::of(groups, now_ms).await?.warnings());
     found
         .warnings
         .extend(jobs_warning(groups, found).map_err(RestoreError::Index)?);

@@ -2,7 +2,6 @@
 //! The auditor publishes the period, and the garbage collector advances it.
 
 use node_model::ids::GroupId;
-use node_model::stream::LOG_FORMAT_STORAGE;
 
 use super::{BackupError, BackupWorker};
 use crate::backup::GroupRetention;
@@ -13,7 +12,7 @@ impl BackupWorker {
     pub(super) async fn begin_periods(&mut self, cluster: u128) -> Result<(), BackupError> {
         let (service, store) = (&self.service, &*self.store);
         let length = self.exchange.retention(service);
-        if length.is_zero() || service.membership.log_format() < LOG_FORMAT_STORAGE {
+        if length.is_zero() {
             return Ok(());
         }
         for (&group, progress) in &mut self.groups {

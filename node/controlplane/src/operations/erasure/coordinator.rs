@@ -8,10 +8,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Mutex};
 use node_dataplane::admin_api::{Erasure, ErasurePhase};
-use node_dataplane::service::{Service, log_format};
+use node_dataplane::service::Service;
 use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, MemberId};
-use node_model::stream::{LOG_FORMAT_STORAGE, StreamName, group_of};
+use node_model::stream::{StreamName, group_of};
 use node_raftstore::replication::{Duty, DutyRecorder, ErasureWait, Leader};
 
 use super::record::{ErasureError, Record};
@@ -104,7 +104,6 @@ impl Erasures {
 
     /// Requests an erasure. It follows the running one, which may have missed the caller's deletions.
     pub async fn request(&self) -> Result<Erasure, ErasureError> {
-        log_format::wait_for(&self.service.membership, LOG_FORMAT_STORAGE).await?;
         let request = |record: &mut Record| record.erasure.requested = record.erasure.number + 1;
         Ok(Record::update(&self.service, request).await?.erasure)
     }
@@ -143,7 +142,6 @@ impl Erasures {
 
     fn is_coordinator(&self) -> bool {
         self.service.groups.leader(self.group()) == Leader::ThisNode
-            && self.service.membership.log_format() >= LOG_FORMAT_STORAGE
     }
 
     fn is_due(&self, record: &Record) -> bool {

@@ -6,17 +6,13 @@ use bytes::Bytes;
 use net::rt::Instant;
 use node_dataplane::admin_api::{Erasure, ErasurePhase};
 use node_dataplane::service::register::{Register, Update};
-use node_dataplane::service::{
-    ReadError, Service, WriteError, buckets::Missing, expect_outcome, log_format::UpgradeUnfinished,
-};
+use node_dataplane::service::{ReadError, Service, WriteError, buckets::Missing, expect_outcome};
 use node_model::stream::{Outcome, StreamName};
 use serde::{Deserialize, Serialize};
 
 /// Why the record cannot be read or changed.
 #[derive(Debug, thiserror::Error)]
 pub enum ErasureError {
-    #[error(transparent)]
-    UpgradeUnfinished(#[from] UpgradeUnfinished),
     #[error("cannot read the state of the erasure: {0}")]
     Read(#[from] ReadError),
     #[error("cannot store the state of the erasure: {0}")]

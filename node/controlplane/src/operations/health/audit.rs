@@ -12,8 +12,8 @@ fn audit_of(survey: &Survey, group: usize) -> Option<&Audit> {
     survey.replica(survey.groups[group].leader?, group)?.audit.as_ref()
 }
 
-/// What a restore would lack, unless one of the `duties` is overdue for it. That leaves the findings of earlier versions, and
-/// failures within the period.
+/// What a restore would lack, unless one of the `duties` is overdue for it. That leaves failures within
+/// the period.
 pub(super) fn problems(survey: &Survey, duties: &[DutyReport]) -> Vec<String> {
     let overdue = |duty: Duty, group: usize| {
         let of_group = |it: &&DutyReport| it.group.is_some_and(|of| of.index() == group);

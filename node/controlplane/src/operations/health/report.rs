@@ -112,7 +112,7 @@ fn node_reports(survey: &Survey, roster: &Roster) -> Vec<NodeReport> {
             role: Extensible::Known(node.role),
             reachable: report.is_some(),
             unreachable_reason: survey.unreachable_reasons.get(&node.member).cloned(),
-            version: report.and_then(|report| report.version.clone()),
+            version: report.map(|report| report.version.clone()),
             lag: total_lag(survey, roster, node),
             disk: report.map(|report| report.disk).unwrap_or_default(),
             free_bytes: report.and_then(|report| report.free_bytes),

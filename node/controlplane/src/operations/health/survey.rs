@@ -38,9 +38,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a member has to report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The pause between two queries for the log of a member of an earlier version.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
 /// The request for a [`MemberReport`]. Both are JSON, so that fields can be added.
 #[derive(Debug, Serialize, Deserialize)]
 struct Request {
@@ -52,15 +49,14 @@ struct Request {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct MemberReport {
-    /// `None`: its version is too old to report, and only [`ReplicaReport::applied`] is known.
-    pub(super) version: Option<String>,
+    pub(super) version: String,
     pub(super) disk: DiskCondition,
     pub(super) free_bytes: Option<u64>,
     /// The size of its disk.
     pub(super) disk_bytes: Option<u64>,
     /// Corrupt records that are not repaired yet.
     pub(super) corrupt_records: Option<u64>,
-    /// It also counts as one corrupt record, which earlier versions understand.
+    /// It also counts as one corrupt record.
     pub(super) is_index_corrupt: bool,
     /// The stream data that it cannot read, as clauses. It is no corrupt record: another replica may share the objects.
     pub(super) losses: Vec<String>,
@@ -128,7 +124,7 @@ pub(super) struct Survey {
     pub(super) silent: BTreeSet<MemberId>,
     /// Why each of the others did not respond.
     pub(super) unreachable_reasons: BTreeMap<MemberId, String>,
-    /// The clocks of the members, as this node has compared them. That includes members of earlier versions.
+    /// The clocks of the members, as this node has compared them.
     pub(super) clocks: Option<Arc<ClockComparison>>,
 }
 
@@ -241,8 +237,9 @@ fn merge(
     committed: Option<u64>,
 ) -> GroupSurvey {
     let replicas = || {
-        let reports = reports.iter().filter(|(_, report)| report.version.is_some());
-        reports.filter_map(|(member, report)| Some((*member, report.replicas.get(group)?)))
+        reports
+            .iter()
+            .filter_map(|(member, report)| Some((*member, report.replicas.get(group)?)))
     };
     // A node that is not a member of the group, or not yet, does not know its leader.
     let confirmed = replicas().find(|(_, replica)| replica.committed.is_some());
@@ -275,31 +272,7 @@ async fn fetch_report(service: &Service, member: MemberId, request: &Request) ->
         .request(member, Message::Health, GroupId(0), payload, REPORT_TIMEOUT);
     match response.await {
         Ok(report) => serde_json::from_slice(&report).map_err(|error| format!("malformed report: {error}")),
-        Err(error) if error.is_unknown_kind() => Ok(report_of_earlier_version(service, member, request).await),
         Err(error) => Err(unreachable_reason(service, member, error)),
-    }
-}
-
-/// What can be learned of a member that does not know [`Message::Health`]: where its logs end.
-async fn report_of_earlier_version(service: &Service, member: MemberId, request: &Request) -> MemberReport {
-    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-    let replica = async |group: GroupId, committed: Option<u64>| loop {
-        let entries = service.groups.log_entries_of(group, member, PROBE_TIMEOUT).await;
-        if entries >= committed || Instant::now() >= deadline {
-            return ReplicaReport {
-                applied: entries.unwrap_or_default(),
-                ..ReplicaReport::default()
-            };
-        }
-        rt::sleep(POLL_INTERVAL).await;
-    };
-    let replicas = service
-        .groups
-        .ids()
-        .map(|group| replica(group, request.committed[group.index()]));
-    MemberReport {
-        replicas: join_all(replicas).await,
-        ..MemberReport::default()
     }
 }
 
@@ -340,7 +313,7 @@ async fn own_report(operations: &Operations, request: &Request) -> MemberReport 
     };
     let waiting = operations.waiting.acquire().clone();
     MemberReport {
-        version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         disk,
         free_bytes: journal.space().map(|space| space.free),
         disk_bytes: journal.space().map(|space| space.total),
@@ -440,7 +413,7 @@ async fn unreachable_peers(service: &Service) -> BTreeMap<MemberId, String> {
             .peers
             .request(member, Message::Health, GroupId(0), Vec::new(), PROBE_TIMEOUT);
         let error = response.await.err()?;
-        // A rejection, as by an earlier version, is a response too.
+        // A rejection is a response too.
         (!error.is_rejection()).then(|| (member, unreachable_reason(service, member, error)))
     };
     let probes = join_all(service.peers.known().into_keys().map(probe)).await;

@@ -41,7 +41,7 @@ impl Cluster {
             ..ReplicaReport::default()
         };
         let report = MemberReport {
-            version: Some("1".into()),
+            version: "1".into(),
             disk: DiskCondition::Ok,
             corrupt_records: Some(0),
             replicas: vec![replica; GROUPS],
@@ -346,20 +346,6 @@ fn a_slow_disk_is_a_warning_and_an_unusable_object_store_a_problem() {
     let health = cluster.health();
     assert_eq!(health.problems, ["node 2 cannot use the object store: AccessDenied"]);
     assert_eq!((health.tolerated_failures, health.warnings.len()), (1, 0));
-}
-
-#[test]
-fn a_member_of_an_earlier_version_is_judged_by_its_log() {
-    let mut cluster = Cluster::new(3, 3);
-    *cluster.report(2) = MemberReport {
-        replicas: cluster.report(2).replicas.clone(),
-        ..MemberReport::default()
-    };
-    let health = cluster.health();
-    assert!(health.is_healthy && health.tolerated_failures == 1, "{health:?}");
-    assert!(health.warnings[0].starts_with("node 2 runs an earlier version"));
-    cluster.report(2).replicas[0].applied = 7;
-    assert!(!cluster.health().is_healthy);
 }
 
 #[test]

@@ -258,11 +258,6 @@ fn broken_links(survey: &Survey) -> Vec<(MemberId, MemberId)> {
 }
 
 fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
-    let earlier = survey.members_where(|report| report.version.is_none()).into_iter();
-    let earlier = earlier.map(|member| {
-        let number = member.node();
-        format!("node {number} runs an earlier version, which reports neither free space nor corruption")
-    });
     let has_few_voters = |group: usize| matches!(&survey.groups[group].voters[..], [voters] if voters.len() < 3);
     let few_voters = groups_where(survey, has_few_voters).filter(|_| roster.nodes.len() > 1);
     let few_voters =
@@ -276,7 +271,6 @@ fn warnings(survey: &Survey, roster: &Roster) -> Vec<String> {
     });
     few_voters
         .into_iter()
-        .chain(earlier)
         .chain(impaired)
         .chain(audit::warning(survey))
         .chain(audit::period_warnings(survey))

@@ -144,7 +144,7 @@ impl FitnessMonitor {
         }
     }
 
-    /// The fitness of the voters that share a group with this node. Earlier versions do not respond.
+    /// The fitness of the voters that share a group with this node.
     async fn ask_voters(&self, own: Fitness) -> BTreeMap<MemberId, Fitness> {
         let (config, groups, peers) = (&self.leaders.config, &self.leaders.groups, &self.leaders.peers);
         let local = groups.ids().filter(|group| groups.is_local(*group));

@@ -243,18 +243,10 @@ impl Forks {
         }
     }
 
-    /// Confirms the source's reference in the background, so that [`reconcile()`] need not look it up, and narrows it
-    /// if the log format permits.
+    /// Confirms the source's reference in the background, so that [`reconcile()`] need not look it up, and narrows it.
     fn confirm_soon(self: &Arc<Self>, source: StreamName, narrow: Narrow) {
         let forks = self.clone();
-        let confirm = match self.can_narrow() {
-            true => ForkOp::Narrow(Box::new(narrow)),
-            false => ForkOp::Confirm {
-                token: narrow.token,
-                incarnation: narrow.incarnation,
-                reference_index: narrow.reference_index,
-            },
-        };
+        let confirm = ForkOp::Narrow(Box::new(narrow));
         drop(rt::spawn("fork: confirm", async move {
             let done = forks.done(&source, confirm, Instant::now() + AFTERMATH).await;
             if let Err(because) = done {

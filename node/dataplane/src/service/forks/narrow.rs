@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use net::rt::{self, Instant};
 use node_model::ids::GroupId;
-use node_model::stream::{ForkOp, LOG_FORMAT_ATTEMPTS, Narrow, RangeSet, Reference, StreamName, Token};
+use node_model::stream::{ForkOp, Narrow, RangeSet, Reference, StreamName, Token};
 use node_raftstore::replication::{ForkNeeds, GroupView, Leader, ReferenceId, RetainingReference};
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +39,7 @@ pub(crate) async fn narrow_periodically(forks: Arc<Forks>) {
         rt::sleep(EVERY).await;
         for group in groups.ids() {
             let mut after = None;
-            while forks.can_narrow() && groups.leader(group) == Leader::ThisNode {
+            while groups.leader(group) == Leader::ThisNode {
                 match forks.narrow_page(group, after, false).await {
                     Ok(None) => break,
                     Ok(next) => after = next,
@@ -55,24 +55,19 @@ pub(crate) async fn narrow_periodically(forks: Arc<Forks>) {
 }
 
 impl Forks {
-    pub(super) fn can_narrow(&self) -> bool {
-        self.reader.leaders.groups.log_format() >= LOG_FORMAT_ATTEMPTS
-    }
-
     /// Narrows all references in a group that this node leads to what their forks need now.
     ///
     /// # Errors
     /// If the group of a fork is unavailable. It may be repeated.
     pub async fn narrow_all(&self, group: GroupId) -> Result<(), CleanupError> {
         let mut after = None;
-        while self.can_narrow() {
+        loop {
             after = self.narrow_page(group, after, true).await?;
             if after.is_none() {
-                break;
+                return Ok(());
             }
             rt::yield_now().await;
         }
-        Ok(())
     }
 
     /// Returns where to continue. Unless `is_current` is set, it may miss the latest or most distant trims and

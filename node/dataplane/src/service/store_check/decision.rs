@@ -50,21 +50,6 @@ impl Response {
     pub(super) fn can_tell(&self) -> bool {
         self.search != Search::Unknown
     }
-
-    /// What stands in for the response of an earlier version. That claims a store without asking, so this node never needs to.
-    pub(super) fn of_earlier_version(declared: DeclaredStore, holds_cluster: bool) -> Self {
-        let (search, standing) = match declared {
-            DeclaredStore::None => (Search::NoStore, Standing::Empty),
-            DeclaredStore::OtherName => (Search::Missing, Standing::HoldsCluster),
-            _ if holds_cluster => (Search::Found, Standing::HoldsCluster),
-            _ => (Search::Unknown, Standing::Empty),
-        };
-        Self {
-            search,
-            standing,
-            ..Self::default()
-        }
-    }
 }
 
 /// The responses of the running members that may hold replicas, this node included.
@@ -181,11 +166,7 @@ impl Poll {
         }
         match (request.store, request.mark) {
             (DeclaredStore::None, _) => rejected("the cluster uses an S3 bucket, but its `cold.backend` is not \"s3\""),
-            (DeclaredStore::SameName, None) => Ok(()),
-            (_, None) => rejected(
-                "its version cannot prove that it uses the object store of the cluster, so it must be upgraded",
-            ),
-            (_, Some((_, false))) => Err(Unfit::Undecided("it has not reached its object store")),
+            (_, None | Some((_, false))) => Err(Unfit::Undecided("it has not reached its object store")),
             _ if self.standing() < Standing::Verified => Err(Unfit::Undecided("the object store is unreachable")),
             _ => match self.dissenters() {
                 Some(nodes) => rejected(&format!(
@@ -264,7 +245,7 @@ mod tests {
     fn a_node_joins_only_with_the_verified_store() {
         use DeclaredStore as D;
         let table = [
-            // The responses; its store; whether its mark is put, if its version puts one; part of the result.
+            // The responses; its store; whether its mark is put; part of the result.
             ("+V +V", D::OtherName, Some(true), "Ok"),
             ("+V -H -H", D::Bucket, Some(true), "Ok"),
             (
@@ -276,8 +257,6 @@ mod tests {
             ("?V ?V", D::None, Some(false), "cold.backend"),
             ("?V ?V", D::Bucket, Some(false), "Undecided"),
             ("?V +H", D::Bucket, Some(true), "Undecided"),
-            ("?V ?V", D::SameName, None, "Ok"),
-            ("?V ?V", D::Bucket, None, "upgraded"),
             ("+H +H", D::Bucket, Some(true), "Undecided"),
             ("? ?", D::None, Some(false), "Undecided"),
             ("0 0", D::None, Some(false), "Ok"),
@@ -292,7 +271,6 @@ mod tests {
                     address: String::new(),
                     replaces: None,
                     profile: Profile::default(),
-                    log_format: 8,
                 },
                 conflict: None,
                 store,

@@ -354,15 +354,13 @@ impl StoreCheck {
         let (config, peers) = (&self.leaders.config, &self.leaders.peers);
         let request = Bytes::from(serde_json::to_vec(&mark).unwrap_or_default());
         let deadline = config.cold.patience + config.raft.rpc_deadline;
-        let holds_cluster = self.known().holds_cluster == Some(true);
         let mut others = self.membership.store_users();
         others.retain(|(member, _)| peers.is_connected(*member));
-        let responses = others.into_iter().map(|(member, declared)| {
+        let responses = others.into_iter().map(|(member, _)| {
             let asking = peers.request(member, Message::FindMark, GroupId(0), vec![request.clone()], deadline);
             async move {
                 let response = match asking.await {
                     Ok(response) => serde_json::from_slice(&response).unwrap_or_default(),
-                    Err(error) if error.is_unknown_kind() => Response::of_earlier_version(declared, holds_cluster),
                     Err(_) => Response::default(),
                 };
                 (member, response)

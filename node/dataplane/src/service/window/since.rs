@@ -13,7 +13,7 @@ use crate::service::{
     view::{Query, View},
 };
 
-/// How long a new cluster may take to agree on its log format, and its groups to start storing times.
+/// How long a new group may take to start storing times.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -27,7 +27,8 @@ pub(in crate::service) async fn wait_for_history(view: &View, deadline: Instant)
     let deadline = deadline.min(Instant::now() + HISTORY_TIMEOUT);
     while view.fetch_history().await?.is_none() {
         if Instant::now() >= deadline {
-            return Err(ReadError::UpgradeUnfinished);
+            let because = "the group has not begun to store commit times".to_owned();
+            return Err(ReadError::Unavailable { because });
         }
         rt::sleep(POLL_INTERVAL).await;
     }

@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 use net::rt::Instant;
 use node_membership::peer::{Message, NotExecuted, PeerError, Peers, detach_short};
 use node_model::ids::{GroupId, MemberId};
-use node_model::stream::{Command, IncarnationToken, LOG_FORMAT_HISTORY, Outcome, versioned};
+use node_model::stream::{Command, IncarnationToken, Outcome, versioned};
 
 use super::attempt::AttemptError;
 use crate::service::error::WriteError;
@@ -22,10 +22,10 @@ const OVERLOADED: u8 = 2;
 const COLD_BEHIND: u8 = 3;
 /// Not stored: too few voters have free space.
 const DISK_FULL: u8 = 4;
-/// The token of the outcome's position follows, and the outcome. Sent only in [`LOG_FORMAT_HISTORY`] or later.
+/// The token of the outcome's position follows, and the outcome.
 const DONE_WITH_TOKEN: u8 = 5;
 /// The token, close reason and idle timeout of the position follow, and the outcome, in postcard. Sent only for a
-/// stream with one of the latter two, which implies log format 10.
+/// stream with one of the latter two.
 const DONE_WITH_LIFECYCLE: u8 = 6;
 
 /// Sends a command to `leader`, and waits for its outcome.
@@ -64,14 +64,11 @@ pub(super) fn decode_request(log_format: u8, mut payload: Bytes) -> Result<Comma
     Command::decode_up_to(log_format, &meta, detach_short(payload)).map_err(|error| NotExecuted(error.to_string()))
 }
 
-/// Encodes the result of the leader's proposal, for a follower that reads `log_format`.
+/// Encodes the result of the leader's proposal.
 ///
 /// # Errors
 /// If the follower should try another leader.
-pub(super) fn encode_response(
-    log_format: u8,
-    attempt: Result<Outcome, AttemptError>,
-) -> Result<Vec<Bytes>, NotExecuted> {
+pub(super) fn encode_response(attempt: Result<Outcome, AttemptError>) -> Result<Vec<Bytes>, NotExecuted> {
     let status = match attempt {
         Ok(outcome) => {
             let token = outcome.position().and_then(|position| position.token);
@@ -81,7 +78,7 @@ pub(super) fn encode_response(
                 let fields = (token, position.close_reason, position.idle_timeout_s);
                 return Ok(vec![versioned::encode(DONE_WITH_LIFECYCLE, &(fields, outcome)).into()]);
             }
-            let (status, encoded) = match token.filter(|_| log_format >= LOG_FORMAT_HISTORY) {
+            let (status, encoded) = match token {
                 Some(token) => (&[DONE_WITH_TOKEN], [&token.to_bytes()[..], &outcome.encode()].concat()),
                 None => (&[DONE], outcome.encode()),
             };
@@ -134,7 +131,7 @@ fn decode_response(leader: MemberId, response: Result<Bytes, PeerError>) -> Resu
 mod tests {
     use super::*;
     use node_membership::peer::PeerErrorKind;
-    use node_model::stream::{Append, LOG_FORMAT_SEQUENCED, Op, StreamName, StreamRow};
+    use node_model::stream::{Append, LOG_FORMAT, Op, StreamName, StreamRow};
 
     const LEADER: MemberId = MemberId(2);
 
@@ -155,15 +152,9 @@ mod tests {
         let parts = encode_request(&command);
         let request = Bytes::from(parts.concat());
         assert_eq!(request[..4], (parts[0].len() as u32 - 4).to_be_bytes());
-        assert_eq!(
-            decode_request(LOG_FORMAT_SEQUENCED, request.clone()).ok(),
-            Some(command)
-        );
+        assert_eq!(decode_request(LOG_FORMAT, request.clone()).ok(), Some(command));
         for len in 0..parts[0].len() {
-            assert!(
-                decode_request(LOG_FORMAT_SEQUENCED, request.slice(..len)).is_err(),
-                "{len} bytes"
-            );
+            assert!(decode_request(LOG_FORMAT, request.slice(..len)).is_err(), "{len} bytes");
         }
     }
 
@@ -179,32 +170,23 @@ mod tests {
             (failed(WriteError::DiskFull), 4),
         ];
         for (attempt, status) in table {
-            let response = Bytes::from(
-                encode_response(LOG_FORMAT_HISTORY, attempt.clone())
-                    .expect("a response")
-                    .concat(),
-            );
+            let response = Bytes::from(encode_response(attempt.clone()).expect("a response").concat());
             assert_eq!(response[0], status);
             assert_eq!(decode_response(LEADER, Ok(response)), attempt);
         }
-        assert!(encode_response(LOG_FORMAT_HISTORY, failed(WriteError::Stopping)).is_err());
-        assert!(encode_response(LOG_FORMAT_HISTORY, Err(AttemptError::NotStored(String::new()))).is_err());
+        assert!(encode_response(failed(WriteError::Stopping)).is_err());
+        assert!(encode_response(Err(AttemptError::NotStored(String::new()))).is_err());
     }
 
     #[test]
-    fn the_token_is_sent_only_to_followers_that_can_read_it() {
+    fn a_response_carries_the_token() {
         let row = StreamRow::new(7, "text/plain".to_owned(), 1000);
         let plain = Outcome::Created {
             position: row.position(),
         };
         let mut identified = plain.clone();
         identified.set_token(Some(IncarnationToken::of(&StreamName::from_parts("b", "s"), &row, 0)));
-        let respond = |log_format| {
-            let parts = encode_response(log_format, Ok(identified.clone())).expect("a response");
-            Bytes::from(parts.concat())
-        };
-        assert_eq!(respond(LOG_FORMAT_SEQUENCED), [vec![DONE], plain.encode()].concat());
-        let response = respond(LOG_FORMAT_HISTORY);
+        let response = Bytes::from(encode_response(Ok(identified.clone())).expect("a response").concat());
         assert_eq!(response[0], 5);
         assert_eq!(decode_response(LEADER, Ok(response)), Ok(identified));
     }

@@ -8,13 +8,13 @@
 use std::time::Duration;
 
 use net::rt::Instant;
-use node_model::stream::{Command, Condition, LOG_FORMAT_RETRY, Op, Outcome, Refusal};
+use node_model::stream::{Command, Condition, Op, Outcome, Refusal};
 
 use super::attempt::AttemptError;
 use crate::service::error::WriteError;
 
 /// How long a producer append is retried while its predecessor is missing. A leader usually holds it back instead (see
-/// [`early_appends`](crate::service::early_appends)), but not one that is busy or runs an older version.
+/// [`early_appends`](crate::service::early_appends)), but not one that is busy.
 const GAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest pause between those retries: each writes the whole body to the log.
@@ -89,9 +89,9 @@ impl RetryPolicy {
         false
     }
 
-    /// Decides what follows an attempt that ended at `now`, in a cluster that writes `log_format`.
-    pub(super) fn decide(&mut self, attempt: Result<Outcome, AttemptError>, log_format: u8, now: Instant) -> Decision {
-        let may_repeat = self.deduplication.is_some() && log_format >= LOG_FORMAT_RETRY;
+    /// Decides what follows an attempt that ended at `now`.
+    pub(super) fn decide(&mut self, attempt: Result<Outcome, AttemptError>, now: Instant) -> Decision {
+        let may_repeat = self.deduplication.is_some();
         let Some(unknown) = self.unknown.clone() else {
             return match attempt {
                 Ok(outcome) => Decision::Finish(Ok(outcome)),

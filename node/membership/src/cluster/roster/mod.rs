@@ -103,8 +103,6 @@ pub struct JoiningNode {
     pub replaces: Option<UniqueId>,
     /// The zone and the role of its node.
     pub profile: Profile,
-    /// The newest log format that its node reads.
-    pub log_format: u8,
 }
 
 impl Roster {

@@ -24,6 +24,5 @@ pub fn joining_node(data: u128) -> Option<JoiningNode> {
         address,
         replaces: None,
         profile: Profile::default(),
-        log_format: node_model::stream::LOG_FORMAT,
     })
 }

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use node_model::ids::{MemberId, NodeId};
-use node_model::stream::LOG_FORMAT_PLACEMENT;
 use node_policy::config::NodeRole;
 use node_policy::decision_row::DecisionRow;
 
@@ -22,6 +21,7 @@ use super::{
     identity_file::{Identity, Mismatch},
     object_stores::StoreName,
     rejection::{Rejection, not_admitted},
+    release,
 };
 use crate::identity::{BootstrapRecord, Hello, Member};
 
@@ -332,9 +332,10 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
             obstacles.extend(reported);
         }
     }
-    if !has_member {
-        obstacles.extend(unsupported_role(settings, responses));
-    }
+    let too_old = responses
+        .peers()
+        .filter_map(|(_, peer)| release::check_hello(peer).err());
+    obstacles.extend(too_old.map(|why| why.to_string()));
     // A restore is the operator's statement that the earlier cluster is lost, and the S3 bucket fences what is left of it.
     if !restores && !has_member {
         obstacles.extend(identity.replaces().map(|_| quarantined(me.member_id.node())));
@@ -370,21 +371,6 @@ fn disagreement(settings: &MembershipSettings, peer: &Peer) -> Option<String> {
         _ => settings.shared.conflict(&extension.settings)?,
     };
     Some(not_admitted(node, &reason))
-}
-
-/// Without placement, an edge or learner node would become a voter of every group.
-fn unsupported_role(settings: &MembershipSettings, responses: &Responses) -> Option<String> {
-    let peers = || responses.peers().map(|(_, peer)| peer);
-    let special = peers().find(|peer| !peer.extension.profile.role.is_storage())?;
-    let formats = peers().map(|peer| (peer.hello.formats.supported, peer.hello.member_id.node()));
-    let (format, oldest) = formats.fold((settings.log_format, settings.node_id), Ord::min);
-    (format < LOG_FORMAT_PLACEMENT).then(|| {
-        format!(
-            "node {} has the role \"{}\", which node {oldest} does not support; upgrade that node, or remove its `raft.log_format`",
-            special.hello.member_id.node(),
-            special.extension.profile.role.name()
-        )
-    })
 }
 
 fn quarantined(node: NodeId) -> String {

@@ -7,7 +7,6 @@ use super::key::Key;
 use super::row::{Lease, Phase, Subscription, SubscriptionRow, Target, Watch};
 use super::trie::Trie;
 use super::view::{RowSource, View};
-use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS};
 
 /// Rows that are read at once while a catalog is loaded.
 const PAGE_ROWS: usize = 1024;
@@ -24,8 +23,7 @@ pub struct SubscriptionCatalog {
     backlogs: BTreeSet<(u64, SubscriptionId)>,
     timers: BTreeSet<(u64, SubscriptionId, Timer)>,
     leases: BTreeMap<(SubscriptionId, u64), Lease>,
-    /// The subscriptions of earlier log formats, by the format of their next upgrade.
-    outdated: BTreeSet<(u8, SubscriptionId)>,
+    outdated: BTreeSet<SubscriptionId>,
     unsettled: BTreeSet<SubscriptionId>,
     pub(super) stream_watches: u64,
     pub(super) pattern_watches: u64,
@@ -144,12 +142,9 @@ impl SubscriptionCatalog {
         self.leases.len() as u64
     }
 
-    /// The subscriptions that can be upgraded at this log format.
-    pub fn outdated(&self, log_format: u8) -> impl Iterator<Item = &SubscriptionId> {
-        self.outdated
-            .iter()
-            .take_while(move |(next, _)| *next <= log_format)
-            .map(|(_, id)| id)
+    /// The subscriptions that an earlier release has stored without a pool or a control.
+    pub fn outdated(&self) -> impl Iterator<Item = &SubscriptionId> {
+        self.outdated.iter()
     }
 
     /// The earliest [`Subscription::backlog_since_ms`].
@@ -249,10 +244,10 @@ impl SubscriptionCatalog {
         }
         match &subscription.pool {
             _ if subscription.phase == Phase::Deleting => {}
-            None => direction.update(&mut self.outdated, (LOG_FORMAT_POOLS, subscription.id.clone())),
+            None => direction.update(&mut self.outdated, subscription.id.clone()),
             Some(pool) => {
                 if subscription.control.is_none() {
-                    direction.update(&mut self.outdated, (LOG_FORMAT_ENDINGS, subscription.id.clone()));
+                    direction.update(&mut self.outdated, subscription.id.clone());
                 }
                 direction.count(&mut self.parked_links, pool.parked_links);
                 if let Some(retry_ms) = pool.retry_ms() {

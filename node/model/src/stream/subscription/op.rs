@@ -10,9 +10,6 @@ use super::row::{Registration, RegistrationState, Subscription, Target, Watch};
 use super::token::{Secret, WakeClaims, WakeId};
 use super::triggers::Triggers;
 use crate::ids::GroupId;
-use crate::stream::log_format::{
-    LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_STORAGE, LOG_FORMAT_SUBSCRIPTIONS,
-};
 use crate::stream::name::{StreamName, group_of};
 use crate::stream::offset::Offset;
 
@@ -117,38 +114,26 @@ pub enum Action {
         /// The [`Subscription::timer_index`] that the leader has waited for. A later timer is left alone.
         timer_index: u64,
     },
-    /// An action that needs log format 9.
+    /// An action on concurrent wakes, or of an operator.
     Pool(PoolAction),
-    /// An action that needs log format 10.
+    /// An action that concerns triggers, pauses, transfers or the end of a wake.
     Control(ControlAction),
 }
 
 impl Action {
-    /// The oldest log format whose nodes can apply it.
-    pub(super) fn log_format(&self) -> u8 {
+    /// Whether a subscription gets a pool before this is applied. Stored logs are replayed, so this must not change.
+    pub(super) fn needs_pool(&self) -> bool {
+        matches!(self, Self::Pool(_) | Self::Control(_))
+    }
+
+    /// The same for its [`Control`](super::Control).
+    pub(super) fn needs_control(&self) -> bool {
         match self {
-            Self::Pool(PoolAction::Finish { failures, .. } | PoolAction::Responded { failures, .. })
-                if failures.iter().any(|failure| failure.disposition.is_some()) =>
-            {
-                LOG_FORMAT_ENDINGS
+            Self::Pool(PoolAction::Finish { failures, .. } | PoolAction::Responded { failures, .. }) => {
+                failures.iter().any(|failure| failure.disposition.is_some())
             }
-            Self::Control(ControlAction::Create { triggers, .. }) if triggers.skips_inherited => LOG_FORMAT_ATTEMPTS,
-            Self::Control(ControlAction::Backfill { observed, .. })
-                if observed.iter().any(|one| one.inherited.is_some()) =>
-            {
-                LOG_FORMAT_ATTEMPTS
-            }
-            Self::Control(
-                ControlAction::Transfer { .. } | ControlAction::CreatePaused(..) | ControlAction::Prepare { .. },
-            ) => LOG_FORMAT_ATTEMPTS,
-            Self::Control(ControlAction::TimeOut { .. }) => LOG_FORMAT_STORAGE,
-            Self::Pool(PoolAction::Rejected {
-                cause: Cause::Gateway | Cause::Cluster,
-                ..
-            })
-            | Self::Control(_) => LOG_FORMAT_ENDINGS,
-            Self::Pool(_) => LOG_FORMAT_POOLS,
-            _ => LOG_FORMAT_SUBSCRIPTIONS,
+            Self::Pool(PoolAction::Rejected { cause, .. }) => matches!(cause, Cause::Gateway | Cause::Cluster),
+            _ => matches!(self, Self::Control(_)),
         }
     }
 }
@@ -251,14 +236,6 @@ impl WatchAction {
                 skips_inherited: false,
             },
             Self::Install { .. } | Self::Confirm { .. } | Self::Remove => Triggers::default(),
-        }
-    }
-
-    fn log_format(&self) -> u8 {
-        match self {
-            Self::InstallWithTriggers { .. } => LOG_FORMAT_ATTEMPTS,
-            Self::InstallWithCloses { .. } => LOG_FORMAT_ENDINGS,
-            Self::Install { .. } | Self::Confirm { .. } | Self::Remove => LOG_FORMAT_SUBSCRIPTIONS,
         }
     }
 }
@@ -376,34 +353,7 @@ pub enum RestoreStep {
     },
 }
 
-impl RestoreStep {
-    fn log_format(&self) -> u8 {
-        match self {
-            Self::WatchTriggers { .. } => LOG_FORMAT_ATTEMPTS,
-            Self::WatchCloses { .. } | Self::CloseLink { .. } => LOG_FORMAT_ENDINGS,
-            Self::ClearWatches | Self::PutWatch { .. } | Self::Reset { .. } | Self::SetLink { .. } => {
-                LOG_FORMAT_SUBSCRIPTIONS
-            }
-        }
-    }
-}
-
 impl SubscriptionOp {
-    /// The oldest log format whose nodes can apply it.
-    #[must_use]
-    pub fn log_format(&self) -> u8 {
-        let newest = match self {
-            Self::Act(_, action) => Some(action.log_format()),
-            Self::Notify(notifications) if notifications.iter().any(|one| one.observed.is_closed) => {
-                Some(LOG_FORMAT_ENDINGS)
-            }
-            Self::Notify(_) | Self::Notified(_) => None,
-            Self::Watch(steps) => steps.iter().map(|step| step.action.log_format()).max(),
-            Self::Restore(steps) => steps.iter().map(RestoreStep::log_format).max(),
-        };
-        newest.unwrap_or(LOG_FORMAT_SUBSCRIPTIONS)
-    }
-
     /// Whether it may go into the log of this group, of so many.
     #[must_use]
     pub fn belongs_to(&self, group: GroupId, groups: u32) -> bool {

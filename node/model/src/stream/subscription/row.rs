@@ -12,22 +12,12 @@ use super::pattern::Pattern;
 use super::pool_row::{Control, Pool, PoolLimits, Progress, Provisional, Queue};
 use super::token::{Secret, WakeClaims, WakeId};
 use super::triggers::Triggers;
-use crate::stream::log_format::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS};
 use crate::stream::name::StreamName;
 use crate::stream::offset::Offset;
 use crate::stream::versioned::{self, BadFormat};
 
 /// Version byte of a row.
-const VERSION: u8 = 1;
-
-/// Version byte of a row that needs log format 9.
-const VERSION_POOLS: u8 = 2;
-
-/// Version byte of a row that needs log format 10.
-const VERSION_ENDINGS: u8 = 3;
-
-/// Version byte of a row that needs log format 12.
-const VERSION_ATTEMPTS: u8 = 4;
+const VERSION: u8 = 4;
 
 /// Any row of this module. It is stored under [`SubscriptionRow::key`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,48 +102,10 @@ impl SubscriptionRow {
         }
     }
 
-    /// The oldest log format whose nodes can decode it.
-    #[must_use]
-    pub fn log_format(&self) -> u8 {
-        match self {
-            Self::Subscription(subscription) if subscription.triggers().skips_inherited => LOG_FORMAT_ATTEMPTS,
-            Self::Subscription(row) if row.control.as_ref().is_some_and(|control| control.transfers.is_some()) => {
-                LOG_FORMAT_ATTEMPTS
-            }
-            Self::Lease(lease) if lease.provisional.is_some() => LOG_FORMAT_ATTEMPTS,
-            Self::Link(link) if link.is_suspended() => LOG_FORMAT_ATTEMPTS,
-            Self::Watch(watch) if watch.triggers.is_some() => LOG_FORMAT_ATTEMPTS,
-            Self::Subscription(subscription) if subscription.control.is_some() => LOG_FORMAT_ENDINGS,
-            Self::Subscription(subscription) if subscription.pool.is_some() => LOG_FORMAT_POOLS,
-            Self::Link(link) if link.close.is_some() => LOG_FORMAT_ENDINGS,
-            Self::Link(Link {
-                progress: Some(progress),
-                ..
-            }) => progress.failures.map_or(LOG_FORMAT_POOLS, |_| LOG_FORMAT_ENDINGS),
-            Self::Closure(_) => LOG_FORMAT_ENDINGS,
-            Self::Watch(watch) if watch.reports_closes => LOG_FORMAT_ENDINGS,
-            Self::Listing { entries, .. } if entries.iter().any(|entry| entry.details.is_some()) => LOG_FORMAT_ENDINGS,
-            Self::Lease(_) | Self::Listing { .. } | Self::Hold { .. } | Self::Place { .. } => LOG_FORMAT_POOLS,
-            Self::Subscription(_)
-            | Self::Link(_)
-            | Self::Registration(_)
-            | Self::Pending { .. }
-            | Self::Snapshot { .. }
-            | Self::Watch(_)
-            | Self::Change(_) => LOG_FORMAT_SUBSCRIPTIONS,
-        }
-    }
-
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let version = match self.log_format() {
-            LOG_FORMAT_ATTEMPTS => VERSION_ATTEMPTS,
-            LOG_FORMAT_ENDINGS => VERSION_ENDINGS,
-            LOG_FORMAT_POOLS => VERSION_POOLS,
-            _ => VERSION,
-        };
-        versioned::encode(version, self)
+        versioned::encode(VERSION, self)
     }
 
     /// Reads the stored form.
@@ -161,9 +113,8 @@ impl SubscriptionRow {
     /// # Errors
     /// When the bytes are damaged or of an unknown version.
     pub fn decode(bytes: &[u8]) -> Result<Self, BadFormat> {
-        let version = bytes
-            .first()
-            .map_or(VERSION, |found| VERSION_ATTEMPTS.min(*found).max(VERSION));
+        // Earlier versions have the same layout, and only lack some variants.
+        let version = bytes.first().map_or(VERSION, |found| (*found).clamp(1, VERSION));
         versioned::decode("subscription row", version, bytes)
     }
 }

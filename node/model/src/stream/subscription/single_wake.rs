@@ -1,6 +1,6 @@
 //! The wakes of a subscription that is not upgraded to a [pool](super::pool) yet: log formats 7 and 8.
 //!
-//! Such a subscription has at most one wake in flight. Earlier versions apply the same commands, and logs are replayed, so these
+//! Such a subscription has at most one wake in flight. Stored logs and backups are replayed, so these
 //! transitions must not change.
 
 use super::key::Key;

@@ -8,7 +8,6 @@ use super::outcome::{SubscriptionOutcome, SubscriptionRefusal};
 use super::pool_op::{ControlAction, PoolAction};
 use super::row::{Phase, Subscription, SubscriptionRow};
 use super::view::{RowSource, RowWrites, View};
-use crate::stream::log_format::{LOG_FORMAT_ENDINGS, LOG_FORMAT_POOLS};
 
 /// The effect of one log entry on the subscription rows of its group.
 #[derive(Debug)]
@@ -118,11 +117,11 @@ impl<'a, S: RowSource> Transaction<'a, S> {
             (Action::Delete, _) => return Ok(SubscriptionOutcome::Done),
             _ => return refuse(SubscriptionRefusal::NotFound),
         };
-        if action.log_format() >= LOG_FORMAT_POOLS && subscription.pool.is_none() {
+        if action.needs_pool() && subscription.pool.is_none() {
             let is_direct = matches!(action, Action::Pool(PoolAction::Upgrade { is_direct: true }));
             self.upgrade(&mut subscription, is_direct)?;
         }
-        if action.log_format() >= LOG_FORMAT_ENDINGS {
+        if action.needs_control() {
             subscription.control.get_or_insert_default();
         }
         let outcome = self.act_on(&mut subscription, action)?;

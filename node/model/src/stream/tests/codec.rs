@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::ids::GroupId;
-use crate::stream::ObjectId;
+use crate::stream::{ObjectId, versioned};
 
 pub(super) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -20,7 +20,7 @@ fn busy_append() -> Command {
 
 /// Golden: these bytes are in journals and on wires.
 #[test]
-fn commands_are_written_as_they_were_by_the_first_release() {
+fn the_commands_of_the_first_release_are_read() {
     let table = [
         (
             create("text/plain").body("body"),
@@ -90,27 +90,20 @@ fn commands_are_written_as_they_were_by_the_first_release() {
         ),
     ];
     for (command, golden) in table {
-        let (meta, body) = command.encode();
-        assert_eq!(hex(&meta), golden, "{command:?}");
-        assert_eq!(body, command.body);
-        assert_eq!(Command::decode(&meta, body), Ok(command));
+        assert_reads(golden, &command);
     }
 }
 
-/// Golden: these bytes are in journals and on wires. Older programs reject them by their version.
+/// Golden: these bytes are in journals.
 #[test]
-fn a_retried_append_has_a_version_of_its_own() {
+fn a_retried_append_of_the_first_release_is_read() {
     let mut command = append("x");
-    let (plain, _) = command.encode();
     if let Op::Append(append) = &mut command.op {
         append.if_match = Some(Condition::CreatedBefore(300));
     }
-    let (meta, body) = command.encode();
-    assert_eq!(
-        hex(&meta),
-        "03e807085f64656661756c74036c6f6701010a746578742f706c61696e0000000102ac02"
-    );
-    assert_eq!((plain[0], Command::decode(&meta, body)), (1, Ok(command.clone())));
+    let golden = "e807085f64656661756c74036c6f6701010a746578742f706c61696e0000000102ac02";
+    assert_reads(&format!("03{golden}"), &command);
+    assert_eq!(hex(&command.encode().0), format!("0c000000{golden}00000000000000"));
     command.external_body = Some(Arc::new(ExternalBody {
         object: ObjectId { term: 3, sequence: 258 },
         incarnation: 7,
@@ -120,13 +113,12 @@ fn a_retried_append_has_a_version_of_its_own() {
         frame_lens: Vec::new(),
     }));
     command.body = Bytes::new();
-    let (meta, body) = command.encode();
-    assert_eq!((meta[0], Command::decode(&meta, body)), (4, Ok(command)));
+    assert_reads(&format!("04 0382020700010101 {golden}"), &command);
 }
 
-/// Golden: these bytes are in journals and on wires. Older programs reject them by their version.
+/// Golden: these bytes are in journals.
 #[test]
-fn commands_of_a_newer_kind_have_a_version_of_their_own() {
+fn the_commands_of_log_format_5_are_read() {
     let begin = create("a/b").body("x").by("p", 1, 0).seq("s");
     let table = [
         (
@@ -139,14 +131,7 @@ fn commands_of_a_newer_kind_have_a_version_of_their_own() {
         ),
     ];
     for (command, golden) in table {
-        let (meta, body) = command.encode();
-        assert_eq!(hex(&meta), golden.replace(' ', ""), "{command:?}");
-        assert_eq!(Command::decode(&meta, body.clone()), Ok(command));
-        let held_back = Command::decode_up_to(4, &meta, body);
-        assert!(
-            matches!(held_back, Err(BadFormat::HeldBack { found: 5, .. })),
-            "{held_back:?}"
-        );
+        assert_reads(golden, &command);
     }
     let external_body = ExternalBody {
         object: ObjectId { term: 3, sequence: 258 },
@@ -161,8 +146,9 @@ fn commands_of_a_newer_kind_have_a_version_of_their_own() {
         body: Bytes::new(),
         ..begin
     };
-    let (meta, body) = command.encode();
-    assert_eq!((meta[0], Command::decode(&meta, body)), (5, Ok(command)));
+    // The layout of format 5 has neither the options nor what follows the command.
+    let meta = versioned::encode(5, &(command.external_body.as_deref(), &command));
+    assert_reads(&hex(&meta), &command);
 }
 
 /// Golden: these bytes are in journals and on wires.
@@ -181,10 +167,8 @@ fn commands_with_an_external_body_begin_with_its_location() {
         ..append("")
     };
     let command = of(external_body(300_000, vec![0xdead_beef, 1]));
-    let (meta, body) = command.encode();
     let golden = "0203820207ac02e0a71202effdb6f50d01e807085f64656661756c74036c6f67010000000000";
-    assert_eq!((hex(&meta), body.len()), (golden.to_owned(), 0));
-    assert_eq!(Command::decode(&meta, body), Ok(command.clone()));
+    assert_reads(golden, &command);
     assert_eq!(command.body_len(), 300_000);
 
     let framed = |frame_lens: &[u32]| ExternalBody {
@@ -193,7 +177,8 @@ fn commands_with_an_external_body_begin_with_its_location() {
     };
     assert!(framed(&[9, 0]).pieces().map(|(at, ..)| at).eq([300, 309]));
     let (meta, body) = of(framed(&[9, 0])).encode();
-    assert!(meta.starts_with(&[11]) && meta.ends_with(&[2, 1, 9, 0]));
+    assert!(meta.ends_with(&[2, 1, 9, 0]));
+    assert_reads(&format!("0b{}", hex(&meta[1..])), &of(framed(&[9, 0])));
     assert_eq!(Command::decode(&meta, body), Ok(of(framed(&[9, 0]))));
 
     for (bad, body) in [
@@ -235,8 +220,10 @@ fn rows_are_written_as_they_were_by_the_first_release() {
         },
     ];
     assert_eq!(
-        hex(&encode_rows(&rows)),
-        "010200085f64656661756c74036c6f67010a746578742f706c61696ee80703000101017001000101730100e80700000000e8070000000001010170010003e80701"
+        decode_rows(&unhex(
+            "010200085f64656661756c74036c6f67010a746578742f706c61696ee80703000101017001000101730100e80700000000e8070000000001010170010003e80701"
+        )),
+        Ok(rows.to_vec())
     );
     assert_eq!(decode_rows(&encode_rows(&rows)), Ok(rows.to_vec()));
 }
@@ -244,7 +231,6 @@ fn rows_are_written_as_they_were_by_the_first_release() {
 /// Golden: these bytes are in journals, indexes, snapshots and on wires.
 #[test]
 fn snapshots_are_written_as_they_were_by_the_first_release() {
-    let op = |op| hex(&command(Op::Snapshot(op)).encode().0)["01e807085f64656661756c74036c6f67".len()..].to_owned();
     let publish = Publish {
         blob: 7,
         offset: Offset(300),
@@ -266,7 +252,8 @@ fn snapshots_are_written_as_they_were_by_the_first_release() {
         (SnapshotOp::Trim { offset: Offset(300) }, "0704ac02".to_owned()),
     ];
     for (request, golden) in table {
-        assert_eq!(op(request.clone()), golden, "{request:?}");
+        let golden = format!("01e807085f64656661756c74036c6f67{golden}");
+        assert_reads(&golden, &command(Op::Snapshot(request)));
     }
 
     let mut state = TestStream::stream("text/plain");
@@ -280,7 +267,10 @@ fn snapshots_are_written_as_they_were_by_the_first_release() {
     assert_eq!(hex(&row.encode()), "01085f64656661756c74036c6f670100e807");
     assert_eq!(BlobRow::decode(&row.encode()), Ok(row.clone()));
     let image = [ImageRow::Blob { blob: 3, row }];
-    assert_eq!(hex(&encode_rows(&image)), "01010503085f64656661756c74036c6f670100e807");
+    assert_eq!(
+        decode_rows(&unhex("01010503085f64656661756c74036c6f670100e807")),
+        Ok(image.to_vec())
+    );
 
     let snapshot = SnapshotRef {
         offset: Offset(300),
@@ -339,10 +329,8 @@ fn forks_are_written_as_they_were_by_the_first_release() {
             row: reference,
         },
     ];
-    assert_eq!(
-        hex(&encode_rows(&rows)),
-        format!("01020607{pledged}070705ac02{referred}")
-    );
+    let golden = format!("01020607{pledged}070705ac02{referred}");
+    assert_eq!(decode_rows(&unhex(&golden)), Ok(rows.to_vec()));
     assert_eq!(decode_rows(&encode_rows(&rows)), Ok(rows.to_vec()));
 
     let ranges = RangeSet::from_iter([Offset(5)..Offset(7), Offset(9)..Offset(300)]);
@@ -404,12 +392,12 @@ fn forks_are_written_as_they_were_by_the_first_release() {
     assert_eq!(StreamRow::decode(&row.encode()), Ok(row));
 
     let abandon = command(Op::Fork(ForkOp::Abort { token: 7 }));
-    assert_eq!(hex(&abandon.encode().0), format!("01e807{of_fork}080307"));
+    assert_reads(&format!("01e807{of_fork}080307"), &abandon);
     let release = ForkOp::Release { token, incarnation: 7 };
     let release = command(Op::Fork(release));
-    assert_eq!(hex(&release.encode().0), format!("01e807{of_fork}080405ac0207"));
+    assert_reads(&format!("01e807{of_fork}080405ac0207"), &release);
     let orphan = command(Op::Fork(ForkOp::Detach { token: 7 }));
-    assert_eq!(hex(&orphan.encode().0), format!("01e807{of_fork}080707"));
+    assert_reads(&format!("01e807{of_fork}080707"), &orphan);
 }
 
 /// Golden: these bytes are on wires between nodes of neighbouring releases.
@@ -541,6 +529,9 @@ fn truncated_commands_and_other_versions_are_refused() {
         error.to_string(),
         "command: unsupported format version 14 (this binary supports up to 13); upgrade the binary"
     );
+    newer[0] = 13;
+    let held_back = Command::decode_up_to(12, &newer, Bytes::new());
+    assert!(matches!(held_back, Err(BadFormat::HeldBack { found: 13, .. })));
     let mut longer = meta.to_vec();
     longer.push(0);
     assert!(Command::decode(&longer, Bytes::new()).is_err());
@@ -548,8 +539,6 @@ fn truncated_commands_and_other_versions_are_refused() {
 
 #[test]
 fn an_undecodable_value_is_explained_in_words() {
-    use crate::stream::versioned;
-
     let cases: [(&[u8], &str); 4] = [
         (&[1, 5, 1], "truncated"),
         (&[1, 0xff, 0xff, 0xff, 0xff], "invalid number"),

@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 
-use super::codec::hex;
 use super::*;
 
 /// Golden: clients persist tokens, and replicas must agree on them.
@@ -16,12 +15,7 @@ fn the_token_and_its_commands_keep_their_format() {
         (command(Op::StartHistory { restores: 3 }), format!("06000000{log}0c03")),
     ];
     for (command, golden) in table {
-        let (meta, body) = command.encode();
-        assert_eq!(hex(&meta), golden);
-        assert_eq!(command.log_format(), LOG_FORMAT_HISTORY);
-        let held_back = Command::decode_up_to(LOG_FORMAT_SEQUENCED, &meta, body.clone());
-        assert!(matches!(held_back, Err(BadFormat::HeldBack { .. })));
-        assert_eq!(Command::decode(&meta, body), Ok(command));
+        assert_reads(&golden, &command);
     }
 }
 

@@ -141,10 +141,7 @@ fn commands_rows_and_blocks_keep_the_new_fields() {
     for command in [put, command(Op::KeepAlive), command(Op::CloseIdle)] {
         state.apply(&command);
         let (meta, body) = command.encode();
-        assert_eq!(
-            (meta[0], Command::decode(&meta, body)),
-            (LOG_FORMAT_ENDINGS, Ok(command))
-        );
+        assert_eq!((meta[0], Command::decode(&meta, body)), (LOG_FORMAT_MIN, Ok(command)));
     }
     let (name, row) = (delete().stream, state.row.unwrap());
     let ((incarnation, id), producer_state) = state.producer_states.pop_first().unwrap();
@@ -161,6 +158,8 @@ fn commands_rows_and_blocks_keep_the_new_fields() {
     ] {
         let rows = vec![ImageRow::Sealed { at: 1 }, row];
         let block = encode_rows(&rows);
-        assert_eq!((block[0], decode_rows(&block)), (5, Ok(rows)));
+        for version in [5, block[0]] {
+            assert_eq!(decode_rows(&[&[version], &block[1..]].concat()).as_ref(), Ok(&rows));
+        }
     }
 }

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::stored::tests::{assert_reads, unhex};
 use super::*;
 
 /// One stream with its rows and bytes, as the replicated state machine stores them.

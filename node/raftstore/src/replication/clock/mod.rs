@@ -209,11 +209,8 @@ impl CheckedClock {
         let request = self
             .transport
             .request(peer, Message::Clock, GroupId(0), Vec::new(), self.timeout);
-        let theirs_ms = match request.await {
-            Ok(response) => response[..].try_into().ok().map(u64::from_be_bytes),
-            // Version 0.1.0 cannot tell, and must not block the group.
-            Err(error) => error.is_unknown_kind().then_some(began.wall_ms),
-        };
+        let response = request.await.ok();
+        let theirs_ms = response.and_then(|response| response[..].try_into().ok().map(u64::from_be_bytes));
         // If this process was suspended, the peer may have read its clock at any time since.
         (peer, theirs_ms.filter(|_| began.at.elapsed() <= self.timeout))
     }

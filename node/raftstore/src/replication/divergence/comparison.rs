@@ -193,8 +193,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, comparisons: Arc<Comparisons>, 
                         comparisons.note(group.number, node, comparison);
                         comparison.same.is_some_and(|same| same + 1 >= applied)
                     }
-                    // A node of an earlier version refuses.
-                    Err(error) => error.is_rejection(),
+                    Err(_) => false,
                 };
                 if is_done {
                     compared.insert(key, applied);

@@ -67,7 +67,7 @@ impl GroupView {
     pub async fn mixed_chunks(&self) -> io::Result<Vec<MixedChunk>> {
         let of_stream = |view: &Self, _: Key<'_>, value: &[u8]| {
             let (row, mut found) = (StreamRow::decode(value)?, Vec::new());
-            if row.earliest == Offset(0) && !row.is_tombstone || row.refs > 0 && view.keeps_whole_sources() {
+            if row.earliest == Offset(0) && !row.is_tombstone {
                 return Ok(None);
             }
             let rows = view.machine.current_rows();

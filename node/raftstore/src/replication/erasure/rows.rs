@@ -7,7 +7,7 @@ use bytes::Bytes;
 use net::rt;
 use node_model::ids::GroupId;
 use node_model::stream::subscription::{Delivery, Phase, RegistrationState, SubscriptionId, SubscriptionRow};
-use node_model::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamName, UNBOUNDED};
+use node_model::stream::{Offset, Reference, StreamName};
 
 use super::wait::{ErasureWait, ErasureWaiter};
 use crate::keys::{Key, KeyRange};
@@ -71,19 +71,11 @@ impl GroupView {
         }
     }
 
-    /// Whether a stream with forks keeps all its bytes, as it does in the versions before log format 12.
-    pub(super) fn keeps_whole_sources(&self) -> bool {
-        self.machine.cluster.log_format() < LOG_FORMAT_ATTEMPTS
-    }
-
     /// The forks that keep the name or trimmed data of their source, each after its source.
     pub async fn retained_by_forks(&self) -> io::Result<Vec<(StreamName, StreamName)>> {
         let retaining = |view: &Self, _: Key<'_>, value: &[u8]| {
             let reference = Reference::decode(value)?;
-            let kept = match view.keeps_whole_sources() {
-                true => (Offset(0)..UNBOUNDED).into(),
-                false => reference.kept(),
-            };
+            let kept = reference.kept();
             let is_retained = view
                 .row(&reference.source)?
                 .is_some_and(|source| source.is_tombstone || kept.overlaps(&(Offset(0)..source.earliest)));

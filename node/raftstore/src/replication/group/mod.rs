@@ -83,11 +83,11 @@ pub(crate) struct HistoryCheck {
 
 /// Whether the group's [`History`](node_model::stream::History) row is current.
 #[derive(Default)]
-struct HistoryStart {
+pub(super) struct HistoryStart {
     /// Spares each write the lock of the state. The row stays current until the process exits.
     is_done: AtomicBool,
     /// Held while the row is proposed.
-    turn: tokio::sync::Mutex<()>,
+    pub(super) turn: tokio::sync::Mutex<()>,
 }
 
 /// One group.
@@ -132,7 +132,7 @@ pub(crate) struct Group {
     pub(crate) locality: Locality,
     pub(crate) snapshots: SnapshotReceiver,
     pub(crate) history: HistoryCheck,
-    history_start: HistoryStart,
+    pub(super) history_start: HistoryStart,
     /// Entries that are left in the log when it is purged.
     pub(crate) keep_entries: u64,
     /// Dead bytes of the journal beyond which fewer are left.

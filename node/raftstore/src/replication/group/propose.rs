@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use net::rt::{self, Instant};
-use node_model::stream::{Command, LOG_FORMAT_STORAGE, Op, Outcome};
+use node_model::stream::{Command, Op, Outcome};
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::ClientWriteResult;
 use tokio::sync::oneshot;
@@ -85,7 +85,7 @@ impl Group {
             .unwrap_or_else(|rt::Elapsed| Err(ProposeError::deadline_passed()))
     }
 
-    /// Sets the time of a command. One that may delete a snapshot from before log format 10 is made to record it.
+    /// Sets the time of a command. One that may delete a snapshot that its row does not record is made to record it.
     fn stamp(&self, mut command: Command, now_ms: u64) -> Command {
         let may_delete_snapshot = match command.op {
             Op::Expire | Op::SetRetention(_) | Op::Delete(_) | Op::Import(_) => true,
@@ -93,8 +93,7 @@ impl Group {
             Op::Append(_) => self.machine.has_unrecorded_snapshots.load(Ordering::Relaxed),
             _ => false,
         };
-        command.options.lifecycle.records_snapshot |=
-            may_delete_snapshot && self.machine.cluster.log_format() >= LOG_FORMAT_STORAGE;
+        command.options.lifecycle.records_snapshot |= may_delete_snapshot;
         command.now_ms = now_ms;
         command
     }

@@ -159,7 +159,7 @@ impl Group {
         if position.applied <= self.machine.state().position().applied {
             return self.refuse_snapshot(piece.vote, position.applied).await;
         }
-        // A deposed leader of an earlier version may send this.
+        // Raft relies on this, although no sender should cause it.
         if position.is_beyond(&piece.vote) {
             return Ok(PieceReply::Restart(
                 "the Raft snapshot is of a later term than its sender".into(),

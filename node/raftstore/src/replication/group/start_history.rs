@@ -1,6 +1,6 @@
 //! The leader's proposal of [`Op::StartHistory`], which writes the [`History`](node_model::stream::History) row.
 //!
-//! It is due once the log format allows it, and again after each restore or forced recovery. It is committed before the next write is
+//! It is due in a group without that row, and again after each restore or forced recovery. It is committed before the next write is
 //! submitted. So every write to a new cluster has a commit time, and every incarnation token is checked against the last restore, while
 //! the entries of a backup are replayed with the row that they were first applied with.
 
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::rt::{self, Instant};
-use node_model::stream::{Command, LOG_FORMAT_HISTORY, Op, Tiered};
+use node_model::stream::{Command, Op, Tiered};
 
 use super::{Group, propose::ProposeError};
 
@@ -17,14 +17,7 @@ use super::{Group, propose::ProposeError};
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Group {
-    /// Whether [`Group::start_history`] must succeed before this command is submitted.
-    pub(crate) fn needs_history_before(&self, command: &Command) -> bool {
-        // The node that sent the command may have learned of the new format before this one.
-        !self.history_start.is_done.load(Ordering::Relaxed)
-            && (self.supports_history() || command.log_format() >= LOG_FORMAT_HISTORY)
-    }
-
-    /// Commits [`Op::StartHistory`], unless the row is current. Every member must support its log format.
+    /// Commits [`Op::StartHistory`], unless the row is current.
     ///
     /// # Errors
     /// Never [`ProposeError::Unknown`]: the error is that of the command that waits, which is not submitted.
@@ -43,13 +36,6 @@ impl Group {
             Ok(Err(ProposeError::Unknown(_))) | Err(rt::Elapsed) => Err(ProposeError::NotLeader),
             Ok(result) => result,
         }
-    }
-
-    pub(crate) fn supports_history(&self) -> bool {
-        let cluster = &self.machine.cluster;
-        // A restored log may be of a format that the new members have yet to negotiate.
-        cluster.log_format() >= LOG_FORMAT_HISTORY
-            || (cluster.restores() > 0 && self.machine.state().history().is_some())
     }
 
     /// Whether the row exists and names the last restore.

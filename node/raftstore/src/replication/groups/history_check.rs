@@ -71,10 +71,8 @@ impl Groups {
                 }
                 true
             }
-            // It was elected only just now, or leads no longer.
-            Ok(_) => false,
-            // A node of an earlier version refuses.
-            Err(error) => error.is_rejection(),
+            // It was elected only just now, leads no longer, or does not respond.
+            _ => false,
         };
         is_done.fetch_or(is_final, Ordering::Relaxed);
         Ok(())
@@ -85,7 +83,7 @@ impl Groups {
         let Some(vote) = group.machine.check_snapshot(payload)? else {
             return Ok(());
         };
-        // A leader that cannot answer, as in earlier versions, is trusted.
+        // A leader that cannot answer is trusted.
         let compared = self
             .shared
             .comparisons

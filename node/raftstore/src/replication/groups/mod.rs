@@ -152,7 +152,7 @@ impl Groups {
         let group = self.group(group);
         let now_ms = self.shared.clock.stamp_ms(group, deadline).await;
         let now_ms = now_ms.ok_or(ProposeError::NotLeader)?;
-        if group.needs_history_before(command) {
+        if !group.has_current_history() {
             // Boxed to keep the future small.
             Box::pin(group.start_history(now_ms, deadline)).await?;
         }
@@ -163,12 +163,6 @@ impl Groups {
     #[must_use]
     pub fn restores(&self) -> u64 {
         self.group(GroupId(0)).machine.cluster.restores()
-    }
-
-    /// The newest log format that every member reads.
-    #[must_use]
-    pub fn log_format(&self) -> u8 {
-        self.group(GroupId(0)).machine.cluster.log_format()
     }
 
     /// The state of a group on this node, for reading. It is empty or out of date unless the group [is local](Groups::local_epoch).

@@ -2,28 +2,21 @@
 
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::select_all;
 use net::rt::{self, Either};
-use node_membership::peer::Message;
 use node_model::ids::{GroupId, MemberId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 
 use super::Groups;
 use crate::replication::{
-    adapter::{
-        shapes::Shaped,
-        types::{Types, Vote},
-        watch::Receiver,
-    },
+    adapter::{types::Types, watch::Receiver},
     group::{
         Group,
         status::{EntryId, GroupStatus, entry_id},
     },
     log::codec::next_index,
-    transport::wire::{self, VoteRequest, VoteResponse},
 };
 
 /// Changes of role, term, vote or leader of the groups. From [`Groups::leader_changes`].
@@ -118,24 +111,6 @@ impl Groups {
     /// How many entries of a group its leader has reported as committed, whether or not this node has them.
     pub fn committed_entries(&self, group: GroupId) -> u64 {
         next_index(self.group(group).raft.metrics().borrow_watched().cluster_committed)
-    }
-
-    /// One past the last entry in the log of another member. `None`: it did not respond.
-    ///
-    /// Asks by a pre-vote that cannot succeed: every version responds to that with the end of its log, and changes nothing.
-    pub async fn log_entries_of(&self, group: GroupId, member: MemberId, timeout: Duration) -> Option<u64> {
-        let vote = Vote::new(0, self.member_id());
-        let request = VoteRequest {
-            vote,
-            last_log_id: None,
-            // Otherwise a member that has just started rejects the request.
-            leadership_transfer_from: Some(vote),
-        };
-        let parts = wire::encode(&Shaped(request), Vec::new());
-        let transport = &self.group(group).transport;
-        let response = transport.request(member, Message::PreVote, group, parts, timeout).await;
-        let Shaped(response) = wire::decode_answer::<Shaped<VoteResponse>>("pre-vote", &response.ok()?).ok()?;
-        Some(next_index(response.last_log_id))
     }
 
     /// The entry at this index, if the log of the group has it.

@@ -38,7 +38,7 @@ impl Groups {
         candidates.min_by_key(|node| (unavailable.full.contains(node), self.is_avoided(*node, unavailable)))
     }
 
-    /// Whether a node leads only if no other can. One of an earlier version does not announce that its clock is wrong.
+    /// Whether a node leads only if no other can. Its peers may notice a wrong clock before it does.
     fn is_avoided(&self, node: MemberId, unavailable: &Unavailable) -> bool {
         unavailable.recovering.contains(&node) || self.shared.clock.is_contradicted(node)
     }

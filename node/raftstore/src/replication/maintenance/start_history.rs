@@ -21,9 +21,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, clock: Arc<CheckedClock>, inter
             return;
         }
         let (clock, deadline) = (&*clock, Instant::now() + ATTEMPT_TIMEOUT);
-        let led = due
-            .into_iter()
-            .filter(|group| group.supports_history() && group.leader() == Leader::ThisNode);
+        let led = due.into_iter().filter(|group| group.leader() == Leader::ThisNode);
         // The next round repeats what has failed.
         join_all(led.map(|group| async move {
             let now_ms = clock.stamp_ms(group, deadline).await?;

@@ -11,7 +11,7 @@ use futures_util::future::{join_all, pending, select_all};
 use net::rt::{self, Instant};
 use node_membership::peer::Message;
 use node_model::ids::{GroupId, MemberId};
-use node_model::stream::{BadFormat, LOG_FORMAT_PLACEMENT};
+use node_model::stream::BadFormat;
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize};
 
@@ -70,7 +70,7 @@ fn votes(members: &Members, member: MemberId) -> bool {
 /// Announces the groups that this node leads, until it is aborted.
 pub(crate) async fn run(groups: Vec<Arc<Group>>, transport: Arc<dyn Transport>, heartbeat: Duration, ticks: Ticks) {
     let mut roles: Vec<_> = groups.iter().map(|group| group.raft.server_metrics()).collect();
-    let (leader, cluster) = (groups[0].member_id, groups[0].machine.cluster.clone());
+    let leader = groups[0].member_id;
     let mut interval = heartbeat;
     loop {
         let changes = roles.iter_mut().map(|role| {
@@ -89,7 +89,7 @@ pub(crate) async fn run(groups: Vec<Arc<Group>>, transport: Arc<dyn Transport>, 
             true => heartbeat / WHILE_CHANGING,
             false => heartbeat,
         };
-        if !led.is_empty() && cluster.log_format() >= LOG_FORMAT_PLACEMENT {
+        if !led.is_empty() {
             // A node that does not respond must not delay the next round.
             let sending = send(transport.clone(), leader, peers, led, heartbeat);
             drop(rt::spawn("announcement", sending));

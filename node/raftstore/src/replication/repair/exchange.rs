@@ -74,7 +74,7 @@ type Lengths = Vec<Option<u32>>;
 /// How the other nodes responded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Peers {
-    /// There are none, or all reject the request, as earlier versions do.
+    /// There are none, or all reject the request.
     Unable,
     /// None responded, but one might later.
     Unreachable,

@@ -10,10 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use net::rt;
 use node_model::lock_labels;
-use node_model::stream::{
-    BadFormat, ImageRow, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_ENDINGS, LOG_FORMAT_HISTORY, LOG_FORMAT_STORAGE, ObjectId,
-    Offset, decode_rows,
-};
+use node_model::stream::{ImageRow, ObjectId, Offset, decode_rows};
 use storage::index::Batch;
 use storage::journal::{JournalError, Position, Record, RecordKind, RecordLocation};
 
@@ -168,12 +165,6 @@ impl IncomingSnapshot {
         let rows = self.machine.rows_of(self.generation);
         let mut batch = Batch::default();
         for row in decode_rows(block)? {
-            if row.needs_attempts() {
-                self.require_log_format(LOG_FORMAT_ATTEMPTS)?;
-            }
-            if row.needs_endings() {
-                self.require_log_format(LOG_FORMAT_ENDINGS)?;
-            }
             match row {
                 ImageRow::Stream { name, row } => {
                     if let Some(deadline_ms) = row.deadline_key_ms {
@@ -211,25 +202,14 @@ impl IncomingSnapshot {
                 ImageRow::LastDeletion { slot, at } => batch.put(rows.last_deletion_key(slot), number::encode(at)),
                 ImageRow::Blob { blob, row } => batch.put(rows.blob_key(blob), row.encode()),
                 ImageRow::History(history) => {
-                    self.require_log_format(LOG_FORMAT_HISTORY)?;
                     batch.put(rows.history_key(), history.encode());
                 }
                 ImageRow::Subscription(row) => {
-                    self.require_log_format(row.log_format())?;
                     batch.put(rows.subscription_key(&row.key()), row.encode());
                 }
             }
         }
         self.machine.index.write(batch)
-    }
-
-    /// Fails if this node is configured not to read rows of the log format `found`.
-    fn require_log_format(&self, found: u8) -> Result<(), BadFormat> {
-        let log_format = self.machine.limits.log_format;
-        if found > log_format {
-            return Err(BadFormat::HeldBack { found, log_format });
-        }
-        Ok(())
     }
 
     /// Adds runs of bytes, which follow each other in `bytes`. Waits while the journal is behind.
@@ -287,9 +267,6 @@ impl IncomingSnapshot {
     pub(crate) fn add_cold(&mut self, runs: Vec<ColdRun>) -> io::Result<()> {
         if let Some(run) = runs.first() {
             self.machine.require_cold_store(run.location.object)?;
-        }
-        if runs.iter().any(|run| run.location.frame_len.is_some()) {
-            self.require_log_format(LOG_FORMAT_STORAGE)?;
         }
         let mut batch = Batch::default();
         for run in runs {

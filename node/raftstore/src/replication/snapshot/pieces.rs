@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use net::rt::{self, Quantum};
-use node_model::stream::{ImageRow, LOG_FORMAT_ATTEMPTS, ObjectId, encode_rows};
+use node_model::stream::{ImageRow, ObjectId, encode_rows};
 
 use super::view::{Cursor, SnapshotView};
 use crate::replication::{
@@ -179,11 +179,8 @@ impl Pieces {
         Ok((!lens.is_empty()).then(|| (PieceContent::Objects { lens }, Vec::new())))
     }
 
-    /// Cold runs, in the most compact form that all members can read.
+    /// Cold runs, in their compact form.
     async fn describe_cold(&mut self, runs: Vec<ColdRun>) -> io::Result<PieceContent> {
-        if self.view.machine.cluster.log_format() < LOG_FORMAT_ATTEMPTS {
-            return Ok(PieceContent::cold(runs));
-        }
         let packing = rt::blocking(move || PackedRuns::pack(runs));
         let runs = packing.await.map_err(io::Error::other)?;
         Ok(PieceContent::PackedCold { runs })

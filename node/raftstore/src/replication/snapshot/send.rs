@@ -171,7 +171,7 @@ impl PeerClient {
             .await
         {
             Ok(answer) => decode_answer(&answer).map_err(streaming),
-            // A node of an earlier version refuses offers.
+            // A node without that replica needs all runs.
             Err(error) if error.is_rejection() => Ok(OfferReply::Nothing),
             Err(error) => Err(unreachable(&error)),
         }

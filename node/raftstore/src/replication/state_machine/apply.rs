@@ -10,9 +10,8 @@ use std::sync::atomic::Ordering;
 use net::rt::Quantum;
 use node_model::lock_labels;
 use node_model::stream::{
-    BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LOG_FORMAT_ENTRY_COUNTS, LogPosition, Op, Outcome,
-    PIECE_BYTES, ProducerState, RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow, Transition,
-    apply, copy::Imported,
+    BlobChange, Command, EVICTED_PRODUCERS, ForkOp, History, LogPosition, Op, Outcome, PIECE_BYTES, ProducerState,
+    RowChange, StateRead, StoredBody, StreamName, StreamPosition, StreamRow, Transition, apply, copy::Imported,
 };
 
 use super::changes::{ChangedStream, Changes};
@@ -394,8 +393,7 @@ impl StateMachine {
             let pieces = (0_u64..).step_by(PIECE_BYTES).zip(command.body.chunks(PIECE_BYTES));
             changes.put_chunks(stored, time_ms, pieces.map(placed));
         }
-        let counts_entries = self.cluster.log_format() >= LOG_FORMAT_ENTRY_COUNTS;
-        changes.add_live(state, at.segment, stored.len, counts_entries.into());
+        changes.add_live(state, at.segment, stored.len, 1);
         state.short_appends.record(stored);
         let now_ms = state.position.last_now_ms;
         state.tiers.add_hot(&mut changes.batch, changes.rows, stored, now_ms);

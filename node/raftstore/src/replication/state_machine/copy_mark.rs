@@ -4,7 +4,6 @@
 use std::io;
 
 use node_model::ids::GroupId;
-use node_model::stream::LOG_FORMAT_ATTEMPTS;
 use storage::index::{Batch, Index};
 use storage::journal::Position;
 
@@ -14,12 +13,9 @@ use crate::keys::{Key, number};
 impl StateMachine {
     /// Adds the mark to a batch that points rows to synced copies. The caller holds the group's lock, so it only rises.
     pub(super) fn mark_copies(&self, batch: &mut Batch) {
-        // Earlier versions take an unknown key for corruption.
-        if self.cluster.log_format() >= LOG_FORMAT_ATTEMPTS {
-            let Position { segment, offset } = self.journal.durable();
-            let row = [segment, offset].map(u64::to_be_bytes).concat();
-            batch.put(Key::Copied { group: self.group }.encode(), row);
-        }
+        let Position { segment, offset } = self.journal.durable();
+        let row = [segment, offset].map(u64::to_be_bytes).concat();
+        batch.put(Key::Copied { group: self.group }.encode(), row);
     }
 }
 

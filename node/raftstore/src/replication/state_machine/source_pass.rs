@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 
-use node_model::stream::{LOG_FORMAT_ATTEMPTS, Offset, Reference, StreamRow};
+use node_model::stream::{Offset, Reference, StreamRow};
 
 use super::rows::Rows;
 use crate::keys::Chunk;
@@ -30,10 +30,7 @@ pub(super) struct Deletions {
 
 impl SourcePass {
     /// Finds the dead ranges. There are none if the last reference is released, which replaces the garbage row.
-    ///
-    /// Nor are there any before log format 12: replicas of earlier versions keep all chunks of a source, and would
-    /// refer to the objects that this one deletes.
-    pub(super) fn begin(rows: Rows<'_>, incarnation: u64, log_format: u8) -> io::Result<Self> {
+    pub(super) fn begin(rows: Rows<'_>, incarnation: u64) -> io::Result<Self> {
         let mut source = None;
         for range in rows.references_to(incarnation) {
             if let Some((_, reference)) = rows.index.scan(&range.from, &range.to, 1)?.first() {
@@ -43,14 +40,7 @@ impl SourcePass {
         }
         let mut pass = Self::default();
         if let Some(row) = source.filter(|row| row.incarnation == incarnation) {
-            let mut may_free = log_format >= LOG_FORMAT_ATTEMPTS;
-            // A narrowed reference proves that format to a node that has not learned it, as in the replay of a backup.
-            if !may_free {
-                rows.each_reference(&row, |_, reference| may_free |= reference.ranges.is_some())?;
-            }
-            if may_free {
-                pass.dead.extend(rows.kept(&row)?.complement().ranges().iter().cloned());
-            }
+            pass.dead.extend(rows.kept(&row)?.complement().ranges().iter().cloned());
         }
         Ok(pass)
     }

@@ -13,7 +13,7 @@ use super::StateMachine;
 use super::changes::Changes;
 use super::source_pass::{Deletions, SourcePass};
 
-/// The garbage row of a source. Earlier versions read it as a trim at offset 0, which deletes nothing.
+/// The garbage row of a source.
 pub(super) const MARK: Bytes = Bytes::from_static(&[0; 8]);
 
 impl StateMachine {
@@ -33,7 +33,7 @@ impl StateMachine {
             (rows, pass, state.rewrites.watch())
         };
         if pass.dead.is_empty() {
-            pass = SourcePass::begin(rows, incarnation, self.cluster.log_format())?;
+            pass = SourcePass::begin(rows, incarnation)?;
         }
         let Deletions { chunks, remainders } = pass.step(rows, incarnation, limit)?;
 

@@ -1,6 +1,6 @@
 //! The history row and commit times: when they start, and that everything that moves chunks preserves them.
 
-use node_model::stream::{History, IncarnationToken, LOG_FORMAT_HISTORY, ObjectId, PIECE_BYTES, Refusal, Tiered};
+use node_model::stream::{History, IncarnationToken, ObjectId, PIECE_BYTES, Refusal, Tiered};
 
 use super::one_node::{maintain_until, single_node, single_node_with};
 use super::three_nodes::Three;
@@ -26,26 +26,25 @@ async fn write(groups: &Groups, command: Command) -> Outcome {
     }
 }
 
-fn negotiate(world: &TestWorld) {
-    world.log_format.store(LOG_FORMAT_HISTORY, Ordering::Relaxed);
-}
-
 /// Appends so many bytes to the stream `a`, 7 ms after the previous append, and records the time that they must have.
 async fn append_later(groups: &Groups, world: &TestWorld, expected: &mut Times, len: usize) {
     world.elapsed_ms.fetch_add(7, Ordering::Relaxed);
     assert!(is_stored(&Ok(write(groups, append("a", &vec![b'x'; len])).await)));
     let end = expected.last().map_or(0, |(end, _)| *end) + len as u64;
-    expected.push((end, (world.log_format() >= LOG_FORMAT_HISTORY).then(|| world.now_ms())));
+    expected.push((end, Some(world.now_ms())));
 }
 
-/// Creates the stream `a`, with appends from before and after the upgrade. One of them takes three chunks.
+/// Creates the stream `a`, with appends from before and after the start of the history. One of them takes three chunks.
 async fn fill(groups: &Groups, world: &TestWorld) -> Times {
-    let mut expected = Times::new();
-    write(groups, create("a", b"")).await;
-    for len in [3, 4] {
-        append_later(groups, world, &mut expected, len).await;
+    let without_history = groups.group(GROUP).history_start.turn.lock().await;
+    assert_eq!(groups.view(GROUP).history(), None);
+    for command in [create("a", b""), append("a", b"xxx"), append("a", b"xxxx")] {
+        while groups.propose(GROUP, command.clone(), soon()).await == Err(ProposeError::NotLeader) {
+            rt::sleep(Duration::from_millis(10)).await;
+        }
     }
-    negotiate(world);
+    drop(without_history);
+    let mut expected = vec![(3, None), (7, None)];
     for len in [1, 5, 2 * PIECE_BYTES + 9, 6, 2] {
         append_later(groups, world, &mut expected, len).await;
     }
@@ -83,15 +82,11 @@ fn check_times(groups: &Groups, expected: &Times) {
 }
 
 #[test]
-fn the_history_starts_without_writes_once_the_format_is_negotiated() {
+fn the_history_starts_without_writes() {
     run(async {
         let (node, groups) = single_node().await;
         let world = &node.network.world;
-        write(&groups, create("a", b"old")).await;
-        assert_eq!(groups.view(GROUP).history(), None);
-
         world.elapsed_ms.store(500, Ordering::Relaxed);
-        negotiate(world);
         let started = Some(History {
             times_since_ms: 1_500,
             restores: 0,
@@ -245,7 +240,6 @@ fn a_restore_replays_writes_with_the_old_token_and_rejects_it_afterwards() {
         expected.push((end + 1, time_ms));
         let log = lost.back_up_log(GROUP, from, usize::MAX).await.unwrap();
 
-        // Its members have not negotiated a format yet.
         let node = Node::new(1, &Arc::default());
         node.network.world.restores.store(5, Ordering::Relaxed);
         let restored = node.start().await;
@@ -272,41 +266,5 @@ fn a_restore_replays_writes_with_the_old_token_and_rejects_it_afterwards() {
         assert_eq!(restored.view(GROUP).history(), Some(History { restores: 5, ..history }));
         restored.shutdown().await;
         lost.shutdown().await;
-    });
-}
-
-#[test]
-fn the_start_of_the_history_changes_no_token_of_a_restored_cluster() {
-    run(async {
-        let (node, groups) = single_node().await;
-        node.network.world.restores.store(5, Ordering::Relaxed);
-        let created = write(&groups, create("a", b"")).await;
-        let before = token(&groups);
-        assert_eq!(created.position().unwrap().token, Some(before));
-        assert_eq!(groups.view(GROUP).history(), None);
-
-        // Only the node that forwards this has learned of the new format.
-        let appended = write(&groups, append_with(before)).await;
-        assert_eq!(appended.position().unwrap().token, Some(before));
-        check_times(&groups, &vec![(1, Some(1_000))]);
-        groups.shutdown().await;
-    });
-}
-
-#[test]
-fn a_node_with_an_older_log_format_rejects_a_state_with_a_history() {
-    run(async {
-        let (node, groups) = single_node().await;
-        fill(&groups, &node.network.world).await;
-        let mut older = Node::new(1, &Arc::default());
-        older.settings.raft.log_format = u64::from(LOG_FORMAT_HISTORY - 1);
-        let older = older.start().await;
-        let mut restoration = older.restoration(GROUP, term(&groups) + 1);
-        let mut pieces = back_up(&groups).await.into_iter();
-        restoration.add_piece(pieces.next().unwrap()).await.unwrap();
-        let error = restoration.add_piece(pieces.next().unwrap()).await.unwrap_err();
-        assert!(error.to_string().contains("`raft.log_format`"), "{error}");
-        older.shutdown().await;
-        groups.shutdown().await;
     });
 }

@@ -1,12 +1,10 @@
 //! Disk space: purges by bytes, journal compaction, and snapshots on a full disk.
 
 use node_model::ids::GroupId;
-use node_model::stream::LOG_FORMAT_ENTRY_COUNTS;
 
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
 use super::*;
-use crate::keys::{KeyRange, number};
 use crate::replication::maintenance::compaction::Compactor;
 use crate::replication::snapshot::view::SnapshotView;
 
@@ -267,9 +265,8 @@ fn a_follower_that_is_out_of_space_is_freed_by_a_deletion() {
 }
 
 /// A node with several sealed segments that hold only the short messages of `streams`, which were appended in turns, and no log.
-async fn with_short_messages(log_format: u8, streams: &[&str]) -> (Node, Groups) {
+async fn with_short_messages(streams: &[&str]) -> (Node, Groups) {
     let (node, groups) = start(MemoryDisk::new()).await;
-    node.network.world.log_format.store(log_format, Ordering::Relaxed);
     for stream in streams {
         groups.propose(GroupId(0), create(stream, b""), soon()).await.unwrap();
     }
@@ -294,7 +291,7 @@ fn short_message(number: usize) -> Vec<u8> {
 #[test]
 fn short_messages_are_compacted_only_when_most_of_them_are_deleted() {
     run(async {
-        let (node, groups) = with_short_messages(LOG_FORMAT_ENTRY_COUNTS, &["kept", "second", "third"]).await;
+        let (node, groups) = with_short_messages(&["kept", "second", "third"]).await;
         assert_eq!(compactor(&groups).pass().await.unwrap(), 0);
         node.stop(groups, false).await;
         let groups = node.start().await;
@@ -316,23 +313,9 @@ fn short_messages_are_compacted_only_when_most_of_them_are_deleted() {
 }
 
 #[test]
-fn entries_are_not_counted_while_an_earlier_version_may_open_the_index() {
-    run(async {
-        let (_node, groups) = with_short_messages(LOG_FORMAT_ENTRY_COUNTS - 1, &["s"]).await;
-        let (index, rows) = (
-            groups.view(GroupId(0)).machine.index.clone(),
-            KeyRange::segments(GroupId(0), 0),
-        );
-        let rows = index.scan(&rows.from, &rows.to, 100).unwrap();
-        assert!(!rows.is_empty() && rows.iter().all(|(_, row)| number::decode(row).is_ok()));
-        groups.shutdown().await;
-    });
-}
-
-#[test]
 fn a_read_of_short_messages_is_bounded_by_bytes_and_has_one_piece_per_step() {
     run(async {
-        let (_node, groups) = with_short_messages(LOG_FORMAT_ENTRY_COUNTS, &["s"]).await;
+        let (_node, groups) = with_short_messages(&["s"]).await;
         let all: Vec<u8> = (0..SHORT_MESSAGES).flat_map(short_message).collect();
         let view = groups.view(GroupId(0));
         let incarnation = view.row(&name("s")).unwrap().unwrap().incarnation;

@@ -1,7 +1,7 @@
 //! Joining: when it happens, and that replicas which have joined differently still work together.
 
 use futures_util::future::join_all;
-use node_model::stream::{LOG_FORMAT_ATTEMPTS, LOG_FORMAT_STORAGE, ObjectId, PIECE_BYTES};
+use node_model::stream::{ObjectId, PIECE_BYTES};
 
 use super::data_loss::truncate_within;
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
@@ -30,10 +30,6 @@ fn offset(tokens: usize) -> Offset {
 
 fn set_up(node: &mut Node) {
     node.settings.cache.tail = 0;
-    node.network
-        .world
-        .log_format
-        .store(LOG_FORMAT_STORAGE, Ordering::Relaxed);
 }
 
 fn joiner(groups: &Groups) -> Joiner {
@@ -66,16 +62,13 @@ async fn node_with_tokens(count: usize) -> (Node, Groups) {
 }
 
 #[test]
-fn joining_waits_for_its_log_format_and_survives_a_crash_before_and_after_the_flush() {
+fn joining_survives_a_crash_before_and_after_the_flush() {
     for is_flushed in [false, true] {
         run(async {
             let (node, groups) = node_with_tokens(100).await;
             let mut joiner = joiner(&groups);
-            for (log_format, rows) in [(LOG_FORMAT_STORAGE - 1, 100), (LOG_FORMAT_STORAGE, 1)] {
-                node.network.world.log_format.store(log_format, Ordering::Relaxed);
-                joiner.pass().await.unwrap();
-                assert_eq!(chunks(&groups).len(), rows);
-            }
+            joiner.pass().await.unwrap();
+            assert_eq!(chunks(&groups).len(), 1);
             if is_flushed {
                 maintain(&groups).await;
             }
@@ -97,8 +90,6 @@ fn joining_waits_for_its_log_format_and_survives_a_crash_before_and_after_the_fl
 fn a_node_does_not_start_with_a_journal_that_is_cut_at_a_joined_chunk() {
     run(async {
         let (node, groups) = node_with_tokens(100).await;
-        let log_format = &node.network.world.log_format;
-        log_format.store(LOG_FORMAT_ATTEMPTS, Ordering::Relaxed);
         let mut joiner = joiner(&groups);
         for _ in 0..2 {
             joiner.pass().await.unwrap();

@@ -26,7 +26,7 @@ mod votes;
 use std::collections::BTreeMap;
 use std::future::{Future, ready};
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -171,7 +171,6 @@ impl Observer for RecordingObserver {
 #[derive(Default)]
 pub(super) struct TestWorld {
     pub(super) elapsed_ms: AtomicU64,
-    pub(super) log_format: AtomicU8,
     pub(super) restores: AtomicU64,
 }
 
@@ -182,10 +181,6 @@ impl Clock for TestWorld {
 }
 
 impl ClusterInfo for TestWorld {
-    fn log_format(&self) -> u8 {
-        self.log_format.load(Ordering::Relaxed)
-    }
-
     fn restores(&self) -> u64 {
         self.restores.load(Ordering::Relaxed)
     }

@@ -1,7 +1,6 @@
 //! Replicas that are released and refilled.
 
 use futures_util::FutureExt;
-use node_model::stream::LOG_FORMAT_PLACEMENT;
 
 use super::one_node::single_node;
 use super::three_nodes::Three;
@@ -13,8 +12,6 @@ const GROUP: GroupId = GroupId(0);
 /// Three nodes, one stream, and the place of a follower.
 async fn cluster() -> (Three, usize) {
     let three = Three::start().await;
-    let log_format = &three.network.world.log_format;
-    log_format.store(LOG_FORMAT_PLACEMENT, Ordering::Relaxed);
     three.store(create("a", b"one")).await;
     three.same_everywhere().await;
     let follower = (three.leader(GROUP).await + 1) % 3;

@@ -7,8 +7,7 @@ use node_model::stream::subscription::{
     Target, Triggers, WakeId, WatchAction, WatchStep,
 };
 use node_model::stream::{
-    CommitFork, ForkBase, ForkOp, ForkOutcome, ForkRequest, LOG_FORMAT_ATTEMPTS, LOG_FORMAT_SUBSCRIPTIONS, Lifetime,
-    PrepareFork, Retention, group_of,
+    CommitFork, ForkBase, ForkOp, ForkOutcome, ForkRequest, Lifetime, PrepareFork, Retention, group_of,
 };
 
 use super::one_node::{maintain_until, single_node};
@@ -28,8 +27,6 @@ impl SubscribedNode {
     pub(crate) fn run(test: impl AsyncFnOnce(&mut Self)) {
         run(async {
             let (node, groups) = single_node().await;
-            let log_format = &node.network.world.log_format;
-            log_format.store(LOG_FORMAT_SUBSCRIPTIONS, Ordering::Relaxed);
             let mut tested = Self { node, groups };
             test(&mut tested).await;
             for group in tested.groups.ids() {
@@ -132,11 +129,6 @@ impl SubscribedNode {
 
     /// As [`Self::subscribe`], with links that start at the fork offset.
     pub(crate) async fn subscribe_to_own_data(&self, streams: &[&str]) {
-        self.node
-            .network
-            .world
-            .log_format
-            .store(LOG_FORMAT_ATTEMPTS, Ordering::Relaxed);
         let create = ControlAction::Create {
             create: definition(streams),
             limits: PoolLimits::default(),

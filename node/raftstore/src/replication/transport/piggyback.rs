@@ -4,7 +4,7 @@
 //! So openraft's stream of requests is not polled unless
 //!
 //! - the log has new entries;
-//! - the follower has not permitted the delay in its last response: it has readers, or runs an earlier version;
+//! - the follower has not permitted the delay in its last response, because it has readers;
 //! - [a request may wait](LogNews::announce_commits) for a commit: a read index was requested, or a command other than an append applied;
 //! - or [`COMMIT_DELAY_MAX`] has passed since the last commit was piggybacked.
 //!

@@ -80,7 +80,7 @@ pub(crate) enum PieceContent {
     Bytes { runs: Vec<Run> },
     /// The last piece: install the snapshot.
     End,
-    /// Runs that are in the cold store.
+    /// Runs that are in the cold store. Like `TimedCold` and `FramedCold`, it occurs only in stored backups.
     Cold { runs: Vec<ColdRun> },
     /// Objects of the cold store, and how many bytes were written to each.
     Objects { lens: Vec<(ObjectId, u64)> },
@@ -99,7 +99,7 @@ pub(crate) enum PieceContent {
         #[serde(with = "with_frames")]
         runs: Vec<ColdRun>,
     },
-    /// As `FramedCold`, in the compact form of log format 12.
+    /// As `FramedCold`, in a compact form.
     PackedCold { runs: PackedRuns },
 }
 
@@ -109,17 +109,6 @@ impl PieceContent {
         match runs.iter().any(|run| run.time_ms.is_some()) {
             true => Self::TimedBytes { runs },
             false => Self::Bytes { runs },
-        }
-    }
-
-    /// Runs in the cold store, in the oldest form that can hold them.
-    pub(crate) fn cold(runs: Vec<ColdRun>) -> Self {
-        if runs.iter().any(|run| run.location.frame_len.is_some()) {
-            return Self::FramedCold { runs };
-        }
-        match runs.iter().any(|run| run.times.count() > 0) {
-            true => Self::TimedCold { runs },
-            false => Self::Cold { runs },
         }
     }
 }
@@ -275,8 +264,7 @@ impl AppendResponse {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
     pub(crate) response: AppendResponse,
-    /// Whether the follower can wait for commits until the next entries. This is a trailing byte, which earlier versions neither send
-    /// nor read.
+    /// Whether the follower can wait for commits until the next entries. This is a trailing byte.
     pub(crate) may_delay_commits: bool,
 }
 

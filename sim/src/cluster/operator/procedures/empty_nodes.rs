@@ -1,13 +1,13 @@
 //! All disks are lost, and a supervisor restarts the nodes. A new cluster would violate `at-most-one-cluster`.
 
-use node::backup::BackupFiles;
+use node::backup::restore::{self, Found};
 use node::config::ExistingBackup;
-use node::ids::GroupId;
 use node::objects::{HEARTBEATS_MISSED, heartbeat_every, heartbeat_prefix};
 use storage::cold::ColdStore;
 
 use super::recovery::{lose_cluster, restore_by_command, start_restored};
 use crate::cluster::Cluster;
+use crate::cluster::operator::restore::{record_restored, restore_arguments, restore_request};
 use crate::cluster::operator::{Operator, Outcome};
 
 /// The operator waits until a node names the backup, and restores it by the command or by the setting.
@@ -27,15 +27,12 @@ pub(crate) async fn restart_empty_nodes(operator: Operator) -> Outcome {
         deliver_late_heartbeat(&operator, cluster).await;
     }
     operator.shut_down(1).await;
-    if advice.contains("\"restore\"") && operator.chance(0.7) {
+    if advice.contains("\"restore\"")
+        && operator.chance(0.7)
+        && let Some(found) = restore_a_copy(&operator).await
+    {
         operator.change_deployment(|deployment| deployment.existing_backup = ExistingBackup::Restore);
-        let files = BackupFiles::among(cluster, operator.cold_names());
-        let mut state = operator.state();
-        for group in 0..operator.shape().groups {
-            let end = files.chain(GroupId(group)).end().unwrap_or(0);
-            operator.checks().comes_back(group, end, false);
-            state.applied_marks.insert(group, end);
-        }
+        record_restored(&operator, &found, false);
     } else {
         restore_by_command(&operator).await;
     }
@@ -46,6 +43,14 @@ pub(crate) async fn restart_empty_nodes(operator: Operator) -> Outcome {
     start_restored(&operator).await;
     operator.change_deployment(|deployment| deployment.existing_backup = ExistingBackup::Wait);
     Ok(())
+}
+
+/// Shows where a restore ends. It brings all groups to one time, which can precede the end of a group's backup.
+async fn restore_a_copy(cluster: &Cluster) -> Option<Found> {
+    let (store, (config, target)) = (cluster.copy_of_store().await, restore_arguments(cluster, None));
+    let request = restore_request(cluster, target, cluster.true_time_ms());
+    let prepared = restore::prepare(&config, cluster.scratch().disk, store.mount(), request, &mut ()).await;
+    prepared.ok()
 }
 
 /// The store completes an upload of the lost node. Its replacement must not conclude that it still runs.

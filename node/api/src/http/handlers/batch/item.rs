@@ -9,7 +9,7 @@ use node_model::stream::StreamName;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{
-    super::{conditions, context::Context, write},
+    super::{context::Context, write},
     results::{Results, Spelling},
 };
 use crate::http::{
@@ -68,7 +68,7 @@ impl Items {
             Box::new(AuditRecord::new(action, path_of(&write.stream), account, cx.ip))
         });
         let executing = async {
-            conditions::require_support(&cx, &write).await?;
+            write.require_valid()?;
             let mut held = cx.body_budget().reserve();
             held.grow(body.len()).await?;
             if let Some(consumer) = context.consumer.as_ref().filter(|_| !body.is_empty()) {

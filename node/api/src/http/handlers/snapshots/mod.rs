@@ -193,7 +193,7 @@ async fn remove(cx: &Context, target: &Target, offset: Offset) -> HttpResult {
 async fn trim(cx: &Context, head: &Parts, target: Target, offset: Offset) -> HttpResult {
     let (row, before) = target.look_up_for_write(cx).await?;
     check_boundary(cx, &target.stream, &row, offset).await?;
-    let token = target.token_for(cx, &before);
+    let token = target.token_for(&before);
     let mut command = Command::new(target.stream, Op::Snapshot(SnapshotOp::Trim { offset }), Bytes::new());
     command.options.incarnation = token;
     let if_none_match = condition(&head.headers, &http::header::IF_NONE_MATCH)?;

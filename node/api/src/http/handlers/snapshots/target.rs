@@ -4,15 +4,10 @@ use std::sync::Arc;
 
 use node_dataplane::service::{Expected, Query, read::Reading};
 use node_model::stream::{
-    IncarnationToken, LOG_FORMAT_HISTORY, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition,
-    StreamRow,
+    IncarnationToken, Outcome, ReadPosition, Refusal, SnapshotRefusal, StreamName, StreamPosition, StreamRow,
 };
 
-use super::super::{
-    conditions::{look_up, require_upgrade},
-    context::Context,
-    read::lacks_beginning,
-};
+use super::super::{conditions::look_up, context::Context, read::lacks_beginning};
 use crate::http::{errors::ApiError, refusal, response};
 
 /// A stream, and the incarnation that the request expects.
@@ -34,9 +29,6 @@ impl Target {
 
     /// The linearizable state of the stream, for early checks. The command must carry [`Target::token_for`] it.
     pub(super) async fn look_up_for_write(&self, cx: &Context) -> Result<(Arc<StreamRow>, StreamPosition), ApiError> {
-        if self.expected.token.is_some() {
-            require_upgrade(cx).await?;
-        }
         let (row, token) = self.look_up(cx, false).await?;
         let position = StreamPosition {
             token: Some(token),
@@ -77,9 +69,8 @@ impl Target {
     }
 
     /// The token with which a command reaches only the incarnation that was looked up, if the request names one.
-    pub(super) fn token_for(&self, cx: &Context, position: &StreamPosition) -> Option<IncarnationToken> {
-        let is_supported = cx.node.membership.log_format() >= LOG_FORMAT_HISTORY;
-        position.token.filter(|_| self.expected.is_set() && is_supported)
+    pub(super) fn token_for(&self, position: &StreamPosition) -> Option<IncarnationToken> {
+        position.token.filter(|_| self.expected.is_set())
     }
 }
 

@@ -6,8 +6,8 @@
 
 use node_dataplane::service::{WriteError, expect_outcome};
 use node_model::stream::{
-    Command, IncarnationToken, LOG_FORMAT_ENDINGS, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome,
-    StreamName, check_snapshot_offset, group_of,
+    Command, IncarnationToken, Offset, Op, Outcome, Publish, SnapshotOp, SnapshotOutcome, StreamName,
+    check_snapshot_offset, group_of,
 };
 use node_policy::config::OnSnapshot;
 
@@ -101,7 +101,7 @@ async fn begin_upload<'a>(
 ) -> Result<Upload<'a>, ApiError> {
     let if_none_match = condition(&head.headers, &IF_NONE_MATCH)?;
     let (row, position) = target.look_up_for_write(cx).await?;
-    let (expected, stream) = (target.token_for(cx, &position), target.stream);
+    let (expected, stream) = (target.token_for(&position), target.stream);
     let is_there = row.snapshot.as_ref().is_some_and(|newest| newest.offset == offset);
     if is_there && if_none_match.is_some_and(|condition| condition.has(&position.etag())) {
         return Err(refusal::none_match(&position));
@@ -171,7 +171,7 @@ impl Upload<'_> {
                 && self.cx.node.membership.is_agreed("http.on_snapshot"),
         };
         let mut publish = self.command(SnapshotOp::Publish(publish), Bytes::new());
-        publish.options.lifecycle.records_snapshot = self.cx.node.membership.log_format() >= LOG_FORMAT_ENDINGS;
+        publish.options.lifecycle.records_snapshot = true;
         match self.execute(publish).await {
             Ok(done) => {
                 let position =

@@ -1,8 +1,8 @@
 //! Error responses for failed requests to subscriptions.
 
 use http::request::Parts;
-use node_dataplane::service::{ReadError, WriteError, log_format::UpgradeUnfinished};
-use node_model::stream::{LOG_FORMAT_POOLS, LOG_FORMAT_SUBSCRIPTIONS, subscription::SubscriptionRefusal};
+use node_dataplane::service::{ReadError, WriteError};
+use node_model::stream::subscription::SubscriptionRefusal;
 use node_subscriptions::{SubscriptionError, keys::KeysError};
 
 use crate::http::{
@@ -23,14 +23,9 @@ pub(super) fn failed(error: SubscriptionError, head: &Parts) -> ApiError {
             .with_message(error.to_string())
             .with_field("quota", key)
             .with_field("limit", limit),
-        SubscriptionError::PoolsUnsupported => {
-            unsupported("worker pools and changes of subscriptions", LOG_FORMAT_POOLS)
-        }
-        SubscriptionError::Unsupported { features, log_format } => unsupported(features, log_format),
         SubscriptionError::TokenInvalid => invalid_wake_token(),
         SubscriptionError::CursorInvalid => ErrorCode::BadQuery.with_message(error.to_string()),
         SubscriptionError::UrlRejected(rejected) => ErrorCode::WebhookUrlRejected.with_message(rejected.to_string()),
-        SubscriptionError::UpgradeUnfinished(unfinished) => upgrade_unfinished(unfinished),
         SubscriptionError::Keys(error) => keys_failed(&error),
         // For these two, the general messages suggest remedies that only streams have.
         SubscriptionError::Write(WriteError::Unknown { because }) => {
@@ -71,15 +66,4 @@ pub(super) fn keys_failed(error: &KeysError) -> ApiError {
         KeysError::Corrupt => ErrorCode::Internal,
     };
     code.with_message(error.to_string())
-}
-
-pub(super) fn upgrade_unfinished(_: UpgradeUnfinished) -> ApiError {
-    unsupported("subscriptions", LOG_FORMAT_SUBSCRIPTIONS)
-}
-
-fn unsupported(features: &str, log_format: u8) -> ApiError {
-    ErrorCode::UpgradeUnfinished.with_message(format!(
-        "{features} are not supported until all nodes are upgraded and raft.log_format permits format {log_format}; nothing was \
-         changed, retry after the upgrade"
-    ))
 }

@@ -77,12 +77,6 @@ pub(super) async fn report(
         }
     }
     let fresh_token = body.access_token.as_deref();
-    if fresh_token.is_some() {
-        subscriptions
-            .require_endings("renewals with access_token")
-            .await
-            .map_err(failed)?;
-    }
     if let Some(credential) = &worker.claimant
         && let Err(denied) = claimant::check(
             &cx.node.access,
@@ -102,7 +96,7 @@ pub(super) async fn report(
     worker.check(wake).map_err(failed)?;
     let found = subscriptions.streams(&streams, cx.deadline()).await.map_err(failed)?;
     let acks = cursors::acks(cx, &worker, cursors, found).await?;
-    let recorded = failures.as_ref().map_or(0, Vec::len) * usize::from(worker.takes_failures());
+    let recorded = failures.as_ref().map_or(0, Vec::len);
     let deadline = cx.deadline();
     let next_wake = match (failures, confirmation) {
         (Some(failures), Some(confirmation)) => {

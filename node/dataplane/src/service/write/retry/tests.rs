@@ -88,10 +88,7 @@ fn retry(because: &str) -> Decision {
 /// The policy of a producer append whose first attempt has an unknown outcome.
 fn after_unknown() -> RetryPolicy {
     let mut policy = RetryPolicy::new(&append(true, None), || APPLIED);
-    assert_eq!(
-        policy.decide(failed(unknown("first")), LOG_FORMAT_RETRY, at(0)),
-        retry("first")
-    );
+    assert_eq!(policy.decide(failed(unknown("first")), at(0)), retry("first"));
     policy
 }
 
@@ -117,7 +114,7 @@ fn an_outcome_or_a_rejection_of_the_first_attempt_is_final() {
     for (attempt, expected) in table {
         for has_producer in [false, true] {
             let mut policy = RetryPolicy::new(&append(has_producer, None), || APPLIED);
-            assert_eq!(policy.decide(attempt.clone(), LOG_FORMAT_RETRY, at(0)), expected);
+            assert_eq!(policy.decide(attempt.clone(), at(0)), expected);
             assert!(!policy.may_be_stored(), "{attempt:?}");
         }
     }
@@ -127,19 +124,14 @@ fn an_outcome_or_a_rejection_of_the_first_attempt_is_final() {
 fn only_an_unconditional_producer_append_is_retried_after_an_unknown_outcome() {
     let gives_up = || Decision::Finish(Err(unknown("first")));
     let table = [
-        (append(true, None), LOG_FORMAT_RETRY, retry("first")),
-        (append(true, None), LOG_FORMAT_RETRY - 1, gives_up()),
-        (
-            append(true, Some(Condition::CreatedBefore(1))),
-            LOG_FORMAT_RETRY,
-            gives_up(),
-        ),
-        (append(false, None), LOG_FORMAT_RETRY, gives_up()),
+        (append(true, None), retry("first")),
+        (append(true, Some(Condition::CreatedBefore(1))), gives_up()),
+        (append(false, None), gives_up()),
     ];
-    for (command, log_format, expected) in table {
+    for (command, expected) in table {
         let mut policy = RetryPolicy::new(&command, || APPLIED);
-        let decision = policy.decide(failed(unknown("first")), log_format, at(0));
-        assert_eq!(decision, expected, "{command:?}, log format {log_format}");
+        let decision = policy.decide(failed(unknown("first")), at(0));
+        assert_eq!(decision, expected, "{command:?}");
     }
 }
 
@@ -166,11 +158,7 @@ fn after_an_unknown_outcome_a_write_is_never_reported_as_not_stored() {
     ];
     for (attempt, expected) in table {
         let mut policy = after_unknown();
-        assert_eq!(
-            policy.decide(attempt.clone(), LOG_FORMAT_RETRY, at(1)),
-            expected,
-            "{attempt:?}"
-        );
+        assert_eq!(policy.decide(attempt.clone(), at(1)), expected, "{attempt:?}");
         assert_eq!(policy.timed_out("last".to_owned()), unknown("first"), "{attempt:?}");
     }
 }
@@ -185,11 +173,7 @@ fn a_gap_is_retried_with_longer_pauses_until_its_timeout() {
         (7, Decision::Finish(Err(unknown("first")))),
     ];
     for (second, expected) in table {
-        assert_eq!(
-            policy.decide(Ok(gap()), LOG_FORMAT_RETRY, at(second)),
-            expected,
-            "second {second}"
-        );
+        assert_eq!(policy.decide(Ok(gap()), at(second)), expected, "second {second}");
         assert_eq!(policy.pause_max(), Some(GAP_PAUSE_MAX));
     }
 }
@@ -198,7 +182,7 @@ fn a_gap_is_retried_with_longer_pauses_until_its_timeout() {
 fn a_retry_is_conditional_only_if_the_command_may_be_stored() {
     let mut command = append(true, None);
     let mut policy = RetryPolicy::new(&command, || APPLIED);
-    assert_eq!(policy.decide(not_stored(), LOG_FORMAT_RETRY, at(0)), retry("no leader"));
+    assert_eq!(policy.decide(not_stored(), at(0)), retry("no leader"));
     policy.prepare_retry(&mut command);
     assert_eq!(command, append(true, None));
     let because = "no leader".to_owned();
@@ -237,16 +221,10 @@ fn a_create_or_a_close_is_repeated_unless_a_deletion_may_have_followed_an_attemp
         let (mut policy, mut command) = (RetryPolicy::new(command, || APPLIED), command.clone());
         assert!(policy.skip_earlier_deletion(&Ok(deleted()), &mut command));
         assert_eq!(command.options.lifecycle.request.unwrap().first_index, 21);
-        assert_eq!(
-            policy.decide(failed(unknown("first")), LOG_FORMAT_RETRY, at(0)),
-            retry("first")
-        );
+        assert_eq!(policy.decide(failed(unknown("first")), at(0)), retry("first"));
         assert!(!policy.skip_earlier_deletion(&Ok(deleted()), &mut command));
         let expected = is_final.then(|| outcome.clone()).ok_or(unknown("first"));
-        assert_eq!(
-            policy.decide(Ok(outcome), LOG_FORMAT_RETRY, at(1)),
-            Decision::Finish(expected)
-        );
+        assert_eq!(policy.decide(Ok(outcome), at(1)), Decision::Finish(expected));
     }
 }
 
@@ -256,6 +234,6 @@ fn a_deletion_is_not_repeated_despite_its_request_id() {
     delete.op = Op::Delete(node_model::stream::Delete { if_match: None });
     let nonce = std::num::NonZeroU64::MIN;
     delete.options.lifecycle.request = Some(RequestId { nonce, first_index: 0 });
-    let decision = RetryPolicy::new(&delete, || APPLIED).decide(failed(unknown("first")), LOG_FORMAT_RETRY, at(0));
+    let decision = RetryPolicy::new(&delete, || APPLIED).decide(failed(unknown("first")), at(0));
     assert_eq!(decision, Decision::Finish(Err(unknown("first"))));
 }

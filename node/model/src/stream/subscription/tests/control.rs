@@ -59,7 +59,6 @@ impl Cluster {
             generation,
             timer_index,
         });
-        assert_eq!(action.log_format(), 11);
         self.act(action);
     }
 

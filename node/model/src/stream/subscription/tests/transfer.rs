@@ -77,7 +77,7 @@ fn only_set_moves_a_cursor_backwards_and_none_passes_the_tail() {
 }
 
 #[test]
-fn transfers_keep_their_format_and_need_log_format_12() {
+fn transfers_keep_their_format() {
     let cursor = CopiedCursor {
         current: StreamTail {
             incarnation: 5,
@@ -113,17 +113,8 @@ fn transfers_keep_their_format_and_need_log_format_12() {
         Triggers::default(),
     );
     assert_eq!(versioned::encode(1, &create)[1], 9);
-    cluster.act(Action::Control(create.clone()));
+    cluster.act(Action::Control(create));
     cluster.step_link(LinkStep::Suspend);
     let control = cluster.row().control.expect("upgraded");
     assert_eq!(versioned::encode(1, &control), [1, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 2, 0]);
-    let rows = [
-        SubscriptionRow::Subscription(Box::new(cluster.row())),
-        SubscriptionRow::Link(cluster.link_row(PATH).expect("suspended")),
-    ];
-    assert_eq!(rows.map(|row| row.log_format()), [12; 2]);
-    assert_eq!(
-        [transfer, create].map(|action| Action::Control(action).log_format()),
-        [12; 2]
-    );
 }

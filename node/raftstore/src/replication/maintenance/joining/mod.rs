@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::rt::{self, Instant};
-use node_model::stream::LOG_FORMAT_STORAGE;
 use node_policy::config;
 use storage::journal::Position;
 
@@ -191,10 +190,7 @@ impl GroupJoiner {
 
     fn is_ready(&self) -> bool {
         let machine = &self.machine;
-        !self.pending.is_empty()
-            && machine.cluster.log_format() >= LOG_FORMAT_STORAGE
-            && machine.journal.has_spare_space()
-            && !machine.index.is_full()
+        !self.pending.is_empty() && machine.journal.has_spare_space() && !machine.index.is_full()
     }
 
     /// Joins the next runs. Returns the segments that held them.

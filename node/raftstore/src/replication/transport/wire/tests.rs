@@ -248,7 +248,7 @@ fn runs_take_the_new_forms_only_if_they_have_commit_times() {
     framed[0].location.frame_len = std::num::NonZeroU32::new(4);
     for (content, golden) in [
         (
-            PieceContent::cold(framed),
+            PieceContent::FramedCold { runs: framed },
             "0113 0801 070a0102030509010102 01ac020104 0104",
         ),
         (PieceContent::bytes(vec![hot(None)]), "0107 0201 070a050901"),
@@ -256,9 +256,11 @@ fn runs_take_the_new_forms_only_if_they_have_commit_times() {
             PieceContent::bytes(vec![hot(None), hot(Some(300))]),
             "0110 0602 070a05090100 070a05090101ac02",
         ),
-        (PieceContent::cold(cold(&[])), "010c 0401 070a0102030509010102"),
+        (PieceContent::Cold { runs: cold(&[]) }, "010c 0401 070a0102030509010102"),
         (
-            PieceContent::cold(cold(&[Some(300), Some(304)])),
+            PieceContent::TimedCold {
+                runs: cold(&[Some(300), Some(304)]),
+            },
             "0111 0701 070a0102030509010102 01ac020104",
         ),
     ] {
