@@ -15,9 +15,9 @@ pub mod service {
 pub use node_api::traces;
 pub use node_coldstorage::backup;
 pub use node_controlplane::admin::{ProcessFigures, credential_warnings, duties::reports as duty_reports};
-pub use node_controlplane::{operations, recovery};
+pub use node_controlplane::{admin_api, operations, recovery};
+pub use node_dataplane::copy_api;
 pub use node_dataplane::service::NodeStatus;
-pub use node_dataplane::{admin_api, copy_api};
 pub use node_membership::{cluster, identity, peer};
 pub use node_model::{ids, lock_labels, stream, timestamp};
 pub use node_policy::{access, config, decision_row, webhook};

@@ -3,11 +3,9 @@
 //! | module | contents |
 //! |---|---|
 //! | [`service`] | the execution of requests |
-//! | [`admin_api`] | the requests and responses of `/cluster/…`, shared with clients |
 //! | [`copy_api`] | the same for `/v1/copy` |
 
 #![allow(missing_docs, reason = "many items are public only for the layers above")]
 
-pub mod admin_api;
 pub mod copy_api;
 pub mod service;

@@ -6,10 +6,10 @@ use futures_util::future::BoxFuture;
 use net::rt::Instant;
 use node_api::listener::Listener;
 use node_controlplane::admin::{ProcessFigures, ProcessSource, unready_reasons};
+use node_controlplane::admin_api::{Accepted, AdminRequest};
 use node_controlplane::operations::{
     AdminRequestRefused, ClusterHealth, OpenOperation, Operations, RestartCheck, RosterError,
 };
-use node_dataplane::admin_api::{Accepted, AdminRequest};
 use node_dataplane::service::{NodeStatus, Query, ReadError, Service, WriteError, buckets::Missing, read::Reading};
 use node_model::ids::MemberId;
 use node_model::stream::{Command, Outcome, StreamName, StreamRow};

@@ -7,7 +7,7 @@
 use bytes::{Buf, Bytes};
 use futures_util::future::join3;
 use http::{Method, request::Builder};
-use node::copy_api::{self, CopySource, CopyStatus, IF_UNMODIFIED, Import, ProducerPage};
+use node_dataplane::copy_api::{self, CopySource, CopyStatus, IF_UNMODIFIED, Import, ProducerPage};
 
 use crate::{
     CHANGED, Failure, Report, SourceStream, StreamInfo,

@@ -18,9 +18,12 @@ use std::{
     sync::Arc,
 };
 
-use node::access::{Revoked, Rules};
-use node::backup::restore::{self, History, PastStream, Progress, Scratch};
-use node::{config::Config, identity::UniqueId, stream::Retention, timestamp};
+use node_coldstorage::backup::restore::{self, History, PastStream, Progress, Scratch};
+use node_membership::identity::UniqueId;
+use node_model::stream::Retention;
+use node_model::timestamp;
+use node_policy::access::{Revoked, Rules};
+use node_policy::config::Config;
 use storage::cold::ColdStore;
 
 use crate::{Failure, Plan, Remote, Transfer, text::counted};

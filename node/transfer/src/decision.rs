@@ -1,7 +1,7 @@
 //! Decides what happens to a stream that the destination has already. Nothing here writes, so plans and dry runs make
 //! the same decisions as the transfer.
 
-use node::copy_api::{CopyStatus, ProducerInfo};
+use node_dataplane::copy_api::{CopyStatus, ProducerInfo};
 
 use crate::{
     Failure, SourceStream, StreamInfo, conflict, lineage,

@@ -1,7 +1,8 @@
 //! Announces that an import may bring back erased data. An erasure keeps no names, so only its time can tell.
 
 use http::Request;
-use node::{admin_api::Erasure, timestamp};
+use node_controlplane::admin_api::Erasure;
+use node_model::timestamp;
 
 use crate::{
     Remote,

@@ -3,7 +3,7 @@
 //! The server records the origin of a copy with history. Any other copy is written by a producer whose id names the
 //! source's incarnation, and whose epoch is the offset at which the write ends.
 
-use node::copy_api::{CopyOrigin, CopySource, CopyStatus, Page};
+use node_dataplane::copy_api::{CopyOrigin, CopySource, CopyStatus, Page};
 
 use crate::StreamInfo;
 

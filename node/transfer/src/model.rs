@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, request::Builder};
-use node::copy_api::{AppendInfo, CopySource, ProducerPage, StreamState, Version, WriterState};
-use node::stream::StreamName;
+use node_dataplane::copy_api::{AppendInfo, CopySource, ProducerPage, StreamState, Version, WriterState};
+use node_model::stream::StreamName;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -167,7 +167,7 @@ impl From<&StreamState> for StreamInfo {
 }
 
 pub(super) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
-    node::stream::byte_offset(header(headers, name)?)
+    node_model::stream::byte_offset(header(headers, name)?)
 }
 
 /// Adds a header if it has a value.
@@ -298,7 +298,7 @@ impl StreamInfo {
     }
 
     pub(super) fn is_json(&self) -> bool {
-        self.json_mode || node::stream::is_json(&self.content_type)
+        self.json_mode || node_model::stream::is_json(&self.content_type)
     }
 
     /// The tail, or an upper bound if that is unknown.

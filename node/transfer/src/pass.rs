@@ -5,7 +5,8 @@
 //! everything else has succeeded.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use node::{copy_api::Version, stream::StreamName};
+use node_dataplane::copy_api::Version;
+use node_model::stream::StreamName;
 
 use crate::{
     Copied, Destination, Failure, Notice, Plan, Remote, Selection, ServerSource, Source, SourceStream,

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use net::rt::Quantum;
-use node::copy_api::{AppendInfo, PAGE_APPENDS_MAX};
-use node::stream::BLOB_BYTES_MAX;
+use node_dataplane::copy_api::{AppendInfo, PAGE_APPENDS_MAX};
+use node_model::stream::BLOB_BYTES_MAX;
 
 use crate::{
     Failure, PIECE_BYTES, SourceStream, StreamInfo, messages,

@@ -3,7 +3,8 @@
 
 use bytes::Bytes;
 use http::Request;
-use node::{admin_api::RevokeToken, copy_api::RevokedTokens};
+use node_controlplane::admin_api::RevokeToken;
+use node_dataplane::copy_api::RevokedTokens;
 use serde_json::{Value, json};
 
 use crate::{

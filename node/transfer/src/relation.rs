@@ -1,7 +1,7 @@
 //! Decides whether an existing stream may receive the rest of a source.
 
 use bytes::{Buf, Bytes};
-use node::stream::same_content_type;
+use node_model::stream::same_content_type;
 
 use super::{SourceStream, StreamInfo};
 use crate::Failure;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use node::stream::StreamName;
+use node_model::stream::StreamName;
 
 use crate::Failure;
 

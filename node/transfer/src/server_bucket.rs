@@ -3,7 +3,7 @@
 use std::{cell::Cell, collections::BTreeMap};
 
 use http::Request;
-use node::config::roots::BUCKET_QUERY;
+use node_policy::config::roots::BUCKET_QUERY;
 use tokio::sync::OnceCell;
 
 use crate::{

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
-use node::{config::roots::BUCKET_QUERY, copy_api::CopyStatus, stream::StreamName};
+use node_dataplane::copy_api::CopyStatus;
+use node_model::stream::StreamName;
+use node_policy::config::roots::BUCKET_QUERY;
 
 use crate::{
     BucketInfo, CHANGED, Copied, Destination, Failure, Limits, Notice, Protection, Remote, SnapshotInfo, SourceStream,
@@ -328,7 +330,7 @@ impl<'a> ServerDestination<'a> {
     /// Reports a stream whose expiry time is at most `margin_ms` away.
     fn is_expired(&self, name: &StreamName, info: &StreamInfo, margin_ms: u64) -> bool {
         let limit_ms = self.transfer.clock.now_ms() + margin_ms;
-        let is_past = |time: &&str| node::timestamp::parse(time).is_some_and(|ms| ms <= limit_ms);
+        let is_past = |time: &&str| node_model::timestamp::parse(time).is_some_and(|ms| ms <= limit_ms);
         let Some(time) = info.expires_at.as_deref().filter(is_past) else {
             return false;
         };

@@ -1,7 +1,7 @@
 //! A server as the source of a transfer.
 
 use async_trait::async_trait;
-use node::stream::StreamName;
+use node_model::stream::StreamName;
 
 use crate::{
     Failure, Item, Protection, Remote, Selection, Source, Transfer,

@@ -6,7 +6,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, Response, Uri, request::Builder};
-use node::copy_api::{AppendInfo, CopyOrigin, Page, ProducerPage, Version};
+use node_dataplane::copy_api::{AppendInfo, CopyOrigin, Page, ProducerPage, Version};
 
 use crate::{
     CHANGED, Failure, Notice, PIECE_BYTES, Remote, SnapshotInfo, SourceStream, StreamInfo,

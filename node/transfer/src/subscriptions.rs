@@ -15,7 +15,7 @@ mod links;
 mod reader;
 mod writer;
 
-use node::stream::{Offset, StreamName, copy::fingerprint, subscription::BATCH_MAX};
+use node_model::stream::{Offset, StreamName, copy::fingerprint, subscription::BATCH_MAX};
 use serde::{Deserialize, Serialize};
 
 use crate::{Selection, Transfer};
@@ -78,7 +78,7 @@ impl Position {
     }
 
     fn acked(&self) -> Option<u64> {
-        node::stream::byte_offset(&self.acked_offset)
+        node_model::stream::byte_offset(&self.acked_offset)
     }
 
     fn stream(&self) -> Option<StreamName> {

@@ -10,10 +10,8 @@ use std::{
 };
 
 use futures_util::{StreamExt, TryStreamExt, future::try_join, stream};
-use node::{
-    copy_api::{CopyStatus, Version},
-    stream::StreamName,
-};
+use node_dataplane::copy_api::{CopyStatus, Version};
+use node_model::stream::StreamName;
 
 use crate::{
     BucketInfo, Failure, Notice, Remote, Selection, Transfer,

@@ -5,7 +5,7 @@ use std::{rc::Rc, sync::Arc};
 use async_trait::async_trait;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use net::clock::Clock;
-use node::stream::StreamName;
+use node_model::stream::StreamName;
 
 use crate::{
     BucketInfo, Console, Copied, Failure, Item, Protection, Report, Selection, Source, SourceStream, SubscriptionItem,

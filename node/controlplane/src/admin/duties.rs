@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Duration;
 
+use crate::admin_api::DutyReport;
 use net::rt::Instant;
-use node_dataplane::admin_api::DutyReport;
 use node_dataplane::service::Service;
 use node_model::ids::GroupId;
 use node_model::stream::{StreamName, group_of};

@@ -62,7 +62,7 @@ struct Status {
     node: node_dataplane::service::NodeStatus,
     journal: Journal,
     tail_cache_bytes: usize,
-    duties: Vec<node_dataplane::admin_api::DutyReport>,
+    duties: Vec<crate::admin_api::DutyReport>,
 }
 
 #[derive(Serialize)]

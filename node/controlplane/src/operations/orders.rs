@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::admin_api::{Accepted, Operation, OperationList};
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use net::rt::{self, Instant};
-use node_dataplane::admin_api::{Accepted, Operation, OperationList};
 use node_dataplane::service::store_check::Unfit;
 use node_membership::cluster::{
     JoinRequest, not_admitted,

@@ -3,11 +3,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use crate::admin_api::{NodeScrub, ScrubState};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Mutex, MutexGuard};
 use node_coldstorage::backup::{BackupScrub, scrub_backup};
-use node_dataplane::admin_api::{NodeScrub, ScrubState};
 use node_dataplane::service::Service;
 use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, MemberId};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use node::stream::BLOB_BYTES_MAX;
+use node_model::stream::BLOB_BYTES_MAX;
 
 /// What a member holds. The members of an item sort in this order, so its JSON record is the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,7 +6,7 @@ use std::{
     io,
 };
 
-use node::stream::StreamName;
+use node_model::stream::StreamName;
 use ring::digest::{SHA256, digest};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
-use node::copy_api::RevokedTokens;
+use node_dataplane::copy_api::RevokedTokens;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{damage::corrupt, extent::Extent, member::MemberId};

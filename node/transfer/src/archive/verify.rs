@@ -2,7 +2,7 @@
 
 use std::io;
 
-use node::stream::{StreamName, subscription::SubscriptionId};
+use node_model::stream::{StreamName, subscription::SubscriptionId};
 use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{

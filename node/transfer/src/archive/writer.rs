@@ -11,7 +11,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use net::clock::{Clock, SystemClock};
-use node::stream::StreamName;
+use node_model::stream::StreamName;
 use ring::rand::{SystemRandom, generate};
 use serde::Serialize;
 

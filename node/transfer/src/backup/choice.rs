@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node::backup::restore::{Deletion, DeletionKind, Extraction, History, Keep, Progress, Target};
-use node::stream::{StreamName, copy::CopyStatus};
-use node::timestamp;
+use node_coldstorage::backup::restore::{Deletion, DeletionKind, Extraction, History, Keep, Progress, Target};
+use node_model::stream::{StreamName, copy::CopyStatus};
+use node_model::timestamp;
 
 use super::coverage::{Coverage, blind_spots, end_ms, existing, lag, owner, prefix_for, surroundings};
 use super::{Chosen, Moment, Undo, UndoRequest, some_of, unreadable};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use http::Request;
-use node::backup::restore::{Deletions, History, PastStream};
-use node::stream::{IncarnationToken, StreamName, copy::fingerprint};
-use node::timestamp;
+use node_coldstorage::backup::restore::{Deletions, History, PastStream};
+use node_model::stream::{IncarnationToken, StreamName, copy::fingerprint};
+use node_model::timestamp;
 
 use super::{Moment, UndoRequest, unreadable};
 use crate::{

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use node::access::Rules;
-use node::backup::restore::{History, PastStream, Progress, RestoreError};
-use node::cluster::{protection, revocations_in};
-use node::replication::Salvaged;
-use node::stream::{Offset, StreamName};
+use node_coldstorage::backup::restore::{History, PastStream, Progress, RestoreError};
+use node_membership::cluster::{protection, revocations_in};
+use node_model::stream::{Offset, StreamName};
+use node_policy::access::Rules;
+use node_raftstore::replication::Salvaged;
 use storage::disk::Disk;
 
 use super::{Chosen, Moment, Undo};

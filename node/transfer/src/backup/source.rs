@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use node::backup::restore::PastStream;
-use node::copy_api::{AppendInfo, ProducerPage, StreamState};
-use node::stream::{Lifetime, Offset};
+use node_coldstorage::backup::restore::PastStream;
+use node_dataplane::copy_api::{AppendInfo, ProducerPage, StreamState};
+use node_model::stream::{Lifetime, Offset};
 
 use super::{Moment, Undo, some_of, unreadable};
 use crate::subscriptions::Position;

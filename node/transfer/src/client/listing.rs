@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use http::{Request, Uri};
 use net::rt::Quantum;
-use node::copy_api::Version;
+use node_dataplane::copy_api::Version;
 use serde::Deserialize;
 use serde_json::Value;
 

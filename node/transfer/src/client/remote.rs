@@ -9,7 +9,8 @@ use futures_util::{
     stream::{self, LocalBoxStream},
 };
 use http::{Request, Response, Uri, request::Builder};
-use node::{copy_api::Capabilities, stream::StreamName};
+use node_dataplane::copy_api::Capabilities;
+use node_model::stream::StreamName;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 

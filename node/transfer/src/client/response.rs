@@ -31,7 +31,8 @@ pub fn is_true(headers: &HeaderMap, name: &str) -> bool {
 
 /// Whether a response is about a stream of JSON messages.
 pub fn is_json(headers: &HeaderMap) -> bool {
-    header(headers, "content-type").is_some_and(node::stream::is_json) || header(headers, "stream-mode") == Some("json")
+    header(headers, "content-type").is_some_and(node_model::stream::is_json)
+        || header(headers, "stream-mode") == Some("json")
 }
 
 /// Where the stream continues after this response.

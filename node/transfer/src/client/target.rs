@@ -1,7 +1,7 @@
 //! URLs of streams, buckets, subscriptions and nodes.
 
 use http::Uri;
-use node::config::roots::SERVER_SEGMENTS;
+use node_policy::config::roots::SERVER_SEGMENTS;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::failure::Failure;

@@ -8,13 +8,11 @@
 //! - `derived`: a key, counter or location that follows from other state, and that each cluster maintains itself.
 //! - `request`: the progress of an unfinished request. No request outlives any of the operations.
 
-use node::{
-    keys::{Chunk, Key},
-    stream::{
-        self, StreamName,
-        subscription::{self as sub, SubscriptionRow},
-    },
+use node_model::stream::{
+    self, StreamName,
+    subscription::{self as sub, SubscriptionRow},
 };
+use node_raftstore::keys::{Chunk, Key};
 
 use super::Kind;
 

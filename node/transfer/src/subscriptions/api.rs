@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{Method, Request, Uri};
-use node::stream::{StreamName, subscription::Pattern};
+use node_model::stream::{StreamName, subscription::Pattern};
 use serde::Deserialize;
 use serde_json::Value;
 

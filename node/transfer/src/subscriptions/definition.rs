@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use http::Method;
-use node::stream::{Offset, subscription::BATCH_MAX};
+use node_model::stream::{Offset, subscription::BATCH_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 

@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeMap};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use net::rt::Quantum;
-use node::stream::{Offset, StreamName};
+use node_model::stream::{Offset, StreamName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -21,7 +21,7 @@ const STEPS: Quantum = Quantum::new(1..=250);
 /// How often a request is sent while other transfers keep ending its round.
 const ROUNDS_MAX: u32 = 100;
 
-/// See [`LinkStep`](node::stream::subscription::LinkStep).
+/// See [`LinkStep`](node_model::stream::subscription::LinkStep).
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Action {

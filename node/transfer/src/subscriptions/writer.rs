@@ -9,7 +9,7 @@ use std::{
     rc::Rc,
 };
 
-use node::stream::StreamName;
+use node_model::stream::StreamName;
 use tokio::sync::OnceCell;
 
 use super::{

@@ -17,7 +17,7 @@ pub(super) const NO_HOLDER: &str = "a group has no replica on any running node";
 #[must_use]
 pub fn leftover(cluster: &Cluster) -> Option<String> {
     cluster.running().find_map(|(id, node)| {
-        let leftover = match node.groups().leftover() {
+        let leftover = match super::leftovers::first_on(node.groups()) {
             Ok(leftover) => leftover.or_else(|| unpurged_log(cluster, &node))?,
             Err(error) => format!("cannot read the index: {error}"),
         };

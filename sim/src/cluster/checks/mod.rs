@@ -12,6 +12,7 @@ pub mod durability;
 pub mod duties;
 pub mod leaks;
 mod leases;
+mod leftovers;
 pub(crate) mod members;
 pub mod salvage;
 pub mod watch;

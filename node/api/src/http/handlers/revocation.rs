@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::request::Parts;
 use http_body::Body;
-use node_dataplane::admin_api::{RevokeToken, TokenRevoked};
+use node_controlplane::admin_api::{RevokeToken, TokenRevoked};
 use node_dataplane::service::revocations::RevocationError;
 use node_policy::access::Digest;
 

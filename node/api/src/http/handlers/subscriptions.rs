@@ -19,7 +19,7 @@ use bytes::Bytes;
 use futures_util::future::join;
 use http::{HeaderValue, StatusCode, header, request::Parts};
 use http_body::Body;
-use node_dataplane::admin_api::Rotation;
+use node_controlplane::admin_api::Rotation;
 use node_dataplane::service::listing::Listing;
 use node_model::stream::subscription::SubscriptionId;
 use node_policy::access::{Access, SubscriptionQuota};

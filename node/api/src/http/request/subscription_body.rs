@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use node_dataplane::admin_api::SubscriptionType;
+use node_controlplane::admin_api::SubscriptionType;
 use node_model::stream::{
     IncarnationToken, Offset, ReadPosition, StreamName,
     subscription::{

@@ -1,7 +1,7 @@
 //! The registers of groups that no node serves yet: reads them, and writes what is carried forward.
 
+use crate::erasure_report::Erasure;
 use bytes::Bytes;
-use node_dataplane::admin_api::Erasure;
 use node_dataplane::service::{
     register::Register,
     revocations::{self, Stored},

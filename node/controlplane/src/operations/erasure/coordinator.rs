@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin_api::{Erasure, ErasurePhase};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use net::rt::{self, Instant, Mutex};
-use node_dataplane::admin_api::{Erasure, ErasurePhase};
 use node_dataplane::service::Service;
 use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, MemberId};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::admin_api::{Erasure, ErasurePhase};
 use bytes::Bytes;
 use net::rt::Instant;
-use node_dataplane::admin_api::{Erasure, ErasurePhase};
 use node_dataplane::service::register::{Register, Update};
 use node_dataplane::service::{ReadError, Service, WriteError, buckets::Missing, expect_outcome};
 use node_model::stream::{Outcome, StreamName};

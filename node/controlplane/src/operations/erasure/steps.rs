@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin_api::{ErasurePhase, Remains, RetainingFork};
 use bytes::Bytes;
 use net::rt::{self, Instant, Quantum};
 use node_coldstorage::backup::file_prefix;
 use node_coldstorage::tiering::{GroupRound, TieringError};
-use node_dataplane::admin_api::{ErasurePhase, Remains, RetainingFork};
 use node_dataplane::service::{ReadError, Service, forks::CleanupError};
 use node_membership::cluster::quarantine::REPLACED_INDEX;
 use node_model::ids::GroupId;

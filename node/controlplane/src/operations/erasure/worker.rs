@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin_api::ErasurePhase;
 use net::rt::{self, Mutex};
 use net::serve::Shutdown;
-use node_dataplane::admin_api::ErasurePhase;
 use node_dataplane::service::Service;
 use node_model::ids::GroupId;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use node_dataplane::admin_api::{Duty, DutyReport};
+use crate::admin_api::{Duty, DutyReport};
 use node_model::timestamp;
 use node_raftstore::objects::{Audit, ObjectAudit};
 

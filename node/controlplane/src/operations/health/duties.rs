@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::admin_api::DutyReport;
 use net::rt::Instant;
-use node_dataplane::admin_api::DutyReport;
 use node_dataplane::service::Service;
 use node_model::ids::GroupId;
 use serde::{Deserialize, Serialize};
@@ -102,7 +102,7 @@ pub(super) fn problems<'a>(duties: &[DutyReport], store_error: impl Fn(&DutyRepo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node_dataplane::admin_api::{Duty, Extensible};
+    use crate::admin_api::{Duty, Extensible};
     use node_model::ids::NodeId;
 
     fn backup(node: u64, group: u32, stalled_s: u64, blocker: Option<&str>) -> DutyReport {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use node_dataplane::admin_api::{Extensible, Outage, OutageScope};
+use crate::admin_api::{Extensible, Outage, OutageScope};
 use node_dataplane::service::quorum_loss::QuorumLoss;
 use node_membership::cluster::roster::quorum::has_quorum;
 use node_model::ids::{GroupId, MemberId};

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node_dataplane::admin_api::{Extensible, MoveReport, PlacementReport};
+use crate::admin_api::{Extensible, MoveReport, PlacementReport};
 use node_membership::cluster::roster::{Move, Roster, RosterNode, quorum::tolerated_failures};
 use node_model::ids::{GroupId, MemberId, NodeId};
 

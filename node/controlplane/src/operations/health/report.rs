@@ -1,9 +1,9 @@
 //! The body of `/cluster/nodes`: health, nodes, groups, placement and operations.
 
-use futures_util::future::BoxFuture;
-use node_dataplane::admin_api::{
+use crate::admin_api::{
     ClusterReport, Extensible, GroupMember, GroupReport, NodeReport, Operation, PlacementReport, Verdict,
 };
+use futures_util::future::BoxFuture;
 use node_membership::cluster::roster::{Roster, quorum::has_quorum};
 use node_model::ids::{GroupId, MemberId};
 use storage::disk::Space;

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::admin_api::{DiskCondition, DutyReport};
 use bytes::Bytes;
 use futures_util::future::{join_all, join3};
 use net::rt::{self, Instant};
 use node_coldstorage::backup::corrupt_backup;
-use node_dataplane::admin_api::{DiskCondition, DutyReport};
 use node_dataplane::service::Service;
 use node_membership::peer::{Message, NotExecuted};
 use node_model::ids::{GroupId, MemberId};

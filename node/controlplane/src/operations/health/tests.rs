@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use node_dataplane::admin_api::{DiskCondition, OutageScope, PlacementReport};
+use crate::admin_api::{DiskCondition, OutageScope, PlacementReport};
 use node_membership::cluster::roster::{AdminRequest, Move, MoveReason, OperationState, Role, Roster, testing::roster};
 use node_model::ids::{MemberId, NodeId};
 
@@ -456,7 +456,7 @@ fn a_move_reports_the_bytes_that_its_target_lacks() {
 #[test]
 fn a_finding_of_the_audit_is_reported_once() {
     use super::duties::DutiesReport;
-    use node_dataplane::admin_api::{Duty, DutyReport, Extensible};
+    use crate::admin_api::{Duty, DutyReport, Extensible};
 
     let mut cluster = Cluster::new(3, 3);
     cluster.report(1).replicas[0].audit = Some(node_raftstore::objects::Audit {

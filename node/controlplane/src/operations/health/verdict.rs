@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use node_dataplane::admin_api::{DiskCondition, Outage};
+use crate::admin_api::{DiskCondition, Outage};
 use node_membership::cluster::roster::{
     Role, Roster, RosterNode,
     quorum::{has_quorum, tolerated_failures},

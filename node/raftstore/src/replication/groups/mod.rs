@@ -10,13 +10,13 @@
 //! | `subscriptions` | leak checks of subscriptions |
 //! | `clocks` | the time of a group; comparisons of clocks |
 //! | `scrub` | scrubs on demand |
-//! | `status`, `leftovers` | status and its changes; leak checks |
+//! | `status`, `inspection` | status and its changes; what a node holds |
 
 pub(super) mod backup;
 mod clocks;
 mod cross_group;
 mod history_check;
-mod leftovers;
+mod inspection;
 mod members;
 mod placement;
 mod reads;

@@ -20,7 +20,7 @@ impl Groups {
 
 impl GroupView {
     /// The first inconsistency among this group's rows of subscriptions.
-    pub(in crate::replication) fn subscription_leftover(&self) -> io::Result<Option<String>> {
+    pub fn subscription_leftover(&self) -> io::Result<Option<String>> {
         self.subscriptions(|rows, catalog| {
             let rows = rows.rows(None, usize::MAX)?;
             Ok(wrong_total(&rows, catalog).or_else(|| inconsistency(&rows)))

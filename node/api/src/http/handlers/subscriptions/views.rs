@@ -1,6 +1,6 @@
 //! The JSON of subscriptions and leases.
 
-use node_dataplane::admin_api::{
+use node_controlplane::admin_api::{
     Extensible, SubscriptionPage, SubscriptionReport, SubscriptionStatus, SubscriptionType,
 };
 use node_model::stream::{

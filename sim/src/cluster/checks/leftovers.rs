@@ -1,16 +1,12 @@
-//! Search for leftovers: rows and segments that nothing refers to, and counters that are wrong. For the simulator, once a node is at rest.
+//! Search for leftovers: rows and segments that nothing refers to, and counters that are wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
-use node_model::ids::GroupId;
-use node_model::stream::{Offset, RangeSet, Reference, StreamRow};
-
-use super::Groups;
-use crate::keys::{Chunk, Key, KeyRange, Location, SegmentRow, number};
-use crate::replication::group::{Group, PROPOSALS};
-use crate::replication::read::view::GroupView;
+use node::keys::{Chunk, Key, KeyRange, Location, SegmentRow, number};
+use node::replication::Groups;
+use node::stream::{Offset, RangeSet, Reference, StreamRow};
 
 /// What the rows of a group are found to hold.
 #[derive(Default)]
@@ -36,19 +32,6 @@ struct Found {
     /// Streams whose rows say that they have such a deadline.
     with_deadline: BTreeSet<(String, String)>,
     other: Option<String>,
-}
-
-impl GroupView {
-    fn leftover(&self) -> io::Result<Option<String>> {
-        let (rows, mut found) = (self.machine.current_rows(), Found::default());
-        let (group, generation) = (rows.group, rows.generation);
-        rows.each(&KeyRange::group(group), |key, value| found.add(key, value, generation))?;
-        let problem = match found.problem() {
-            None => self.subscription_leftover()?,
-            problem => problem,
-        };
-        Ok(problem.map(|problem| format!("group {group}: {problem}")))
-    }
 }
 
 impl Found {
@@ -165,114 +148,73 @@ impl Found {
     }
 }
 
-impl Groups {
-    /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
-    pub fn reservations(&self) -> [(&'static str, u64); 10] {
-        let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
-        let of_states = Vec::from_iter(self.all().iter().map(|group| group.machine.state().reservations()));
-        let [pins, retained, rows] = [0, 1, 2].map(|kind| of_states.iter().map(|held| held[kind] as u64).sum());
-        [
-            (
-                "proposals",
-                sum(|group| PROPOSALS.get() - group.proposals.available_permits()),
-            ),
-            ("pinned journal segments", pins),
-            ("deleted streams that are being read", retained),
-            (
-                "bytes of the tail cache beyond its limit",
-                self.shared.tail.excess() as u64,
-            ),
-            (
-                "bytes of proposals",
-                (self.shared.settings.body_permits() - self.group(GroupId(0)).body_bytes.available_permits()) as u64,
-            ),
-            ("reads waiting for a read index", sum(Group::waiting_reads)),
-            ("read index rounds", sum(|group| group.is_confirming().into())),
-            (
-                "outgoing Raft snapshots",
-                sum(|group| group.machine.retention.transfers_in_progress()),
-            ),
-            (
-                "incoming Raft snapshots",
-                sum(|group| group.snapshots.incoming().is_some().into()),
-            ),
-            ("rows of the row cache beyond its limit", rows),
-        ]
-    }
-
-    /// Whether a group has garbage that no reader retains, and that no sweep is scheduled for. Only a later deletion would collect it.
-    #[must_use]
-    pub fn has_unscheduled_garbage(&self, group: GroupId) -> bool {
-        let machine = &self.group(group).machine;
-        let state = machine.state();
-        !state.has_garbage() && machine.next_streams(&state).is_ok_and(|streams| !streams.is_empty())
-    }
-
-    /// The first thing on this node that nothing refers to, or that is counted wrongly. What was deleted just now may still be there, so ask
-    /// again.
-    ///
-    /// # Errors
-    /// If the index can't be read.
-    pub fn leftover(&self) -> io::Result<Option<String>> {
-        for group in self.ids() {
-            if let Some(leftover) = self.view(group).leftover()? {
-                return Ok(Some(leftover));
-            }
+/// The first thing on a node that nothing refers to, or that is counted wrongly. What was deleted just now may still be there, so ask
+/// again.
+pub(super) fn first_on(groups: &Groups) -> io::Result<Option<String>> {
+    for group in groups.ids() {
+        let (view, mut found) = (groups.view(group), Found::default());
+        view.each_row(|key, value, generation| found.add(key, value, generation))?;
+        let problem = match found.problem() {
+            None => view.subscription_leftover()?,
+            problem => problem,
+        };
+        if let Some(problem) = problem {
+            return Ok(Some(format!("group {group}: {problem}")));
         }
-        let segments = self.journal().segments().into_iter().filter(|segment| segment.sealed);
-        let is_needed = |segment| self.ids().any(|group| self.view(group).machine.needs_segment(segment));
-        let unused = segments.map(|segment| segment.id).find(|segment| !is_needed(*segment));
-        Ok(unused.map(|segment| format!("unreferenced journal segment {segment}")))
     }
+    let segments = groups.journal().segments().into_iter().filter(|segment| segment.sealed);
+    let is_needed = |segment| groups.ids().any(|group| groups.view(group).needs_segment(segment));
+    let unused = segments.map(|segment| segment.id).find(|segment| !is_needed(*segment));
+    Ok(unused.map(|segment| format!("unreferenced journal segment {segment}")))
 }
 
 #[cfg(test)]
 mod tests {
+    use node::ids::GroupId;
+    use node::keys::CommitTimes;
+    use node::stream::StreamName;
+    use storage::journal::Position;
+
     use super::*;
-    use crate::replication::state_machine::apply::tests::with_log;
-    use crate::replication::tests::{LossyIndex, create_for};
-    use node_model::stream::Lifetime;
 
     #[test]
     fn a_missing_or_obsolete_row_is_found() {
-        type IsMissing = fn(&Key<'_>) -> bool;
-        // The row that is missing, whether the stream is trimmed, and the problem.
-        let table: [(IsMissing, bool, &str); 6] = [
-            (|_| false, false, "none"),
-            (|_| false, true, "trimmed data of stream"),
-            (|key| matches!(key, Key::Stream { .. }), false, "of nonexistent stream"),
-            (|key| matches!(key, Key::Chunk { .. }), false, "live bytes per segment"),
-            (
-                |key| matches!(key, Key::BucketCount { .. }),
-                false,
-                "streams per bucket",
-            ),
-            (
-                |key| matches!(key, Key::Deadline { .. }),
-                false,
-                "without its deadline row",
-            ),
-        ];
-        let commands = [create_for("a", Lifetime::Ttl { ms: 1000 }, b"data")];
-        with_log(LossyIndex::new(), &commands, |machine, entries| {
-            machine.apply(entries).unwrap();
-            for (is_missing, is_trimmed, expected) in table {
-                let mut found = Found::default();
-                let added = machine
-                    .rows_of(0)
-                    .each(&KeyRange::group(GroupId(0)), |key, value| match key {
-                        _ if is_missing(&key) => Ok(()),
-                        Key::Stream { .. } if is_trimmed => {
-                            let mut row = StreamRow::decode(value)?;
-                            row.earliest = row.tail;
-                            found.add(key, &row.encode(), 0)
-                        }
-                        _ => found.add(key, value, 0),
-                    });
-                added.unwrap();
-                let problem = found.problem().unwrap_or("none".into());
-                assert!(problem.contains(expected), "{expected}: {problem}");
+        let (group, generation, incarnation, end) = (GroupId(0), 0, 7, Offset(4));
+        let (stream, segment) = (StreamName::from_parts("demo", "a"), 1);
+        let chunk = Chunk {
+            location: Location::Journal(Position { segment, offset: 64 }),
+            len: 4,
+            crc32c: 0,
+            ends: true,
+            cuts: Vec::new(),
+            times: CommitTimes::default(),
+            checksums: Vec::new(),
+        };
+        // The position of the row that is missing, the stream's earliest offset, and the problem.
+        for (missing, earliest, expected) in [
+            (None, Offset(0), "none"),
+            (None, end, "trimmed data of stream"),
+            (Some(0), Offset(0), "of nonexistent stream"),
+            (Some(1), Offset(0), "live bytes per segment"),
+            (Some(3), Offset(0), "without its deadline row"),
+            (Some(4), Offset(0), "streams per bucket"),
+        ] {
+            let mut row = StreamRow::new(incarnation, "text/plain".into(), 0);
+            (row.tail, row.earliest, row.deadline_key_ms) = (end, earliest, Some(1000));
+            #[rustfmt::skip]
+            let rows = [
+                (Key::stream(group, generation, &stream), row.encode().to_vec()),
+                (Key::Chunk { group, generation, incarnation, end }, chunk.encode()),
+                (Key::SegmentLive { group, generation, segment }, SegmentRow { live: 4, entries: 1 }.encode().into()),
+                (Key::deadline(group, generation, 1000, &stream), Vec::new()),
+                (Key::BucketCount { group, generation, name: "demo" }, number::encode(1).into()),
+            ];
+            let mut found = Found::default();
+            for (_, (key, value)) in rows.iter().enumerate().filter(|(at, _)| Some(*at) != missing) {
+                found.add(*key, value, generation).unwrap();
             }
-        });
+            let problem = found.problem().unwrap_or("none".into());
+            assert!(problem.contains(expected), "{expected}: {problem}");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The response of `/cluster/erasure`.
+//! The response of `/cluster/erasure`. A restore reads it too, from the record of the last erasure.
 
 use std::collections::BTreeSet;
 

@@ -18,7 +18,6 @@
 //! fields and values. Requests are strict.
 
 mod duties;
-mod erasure;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -31,7 +30,7 @@ use serde::{Deserialize, Serialize};
 pub use node_membership::cluster::roster::{AdminRequest, MoveReason, OperationState, Role, Turn};
 
 pub use self::duties::DutyReport;
-pub use self::erasure::{Erasure, ErasurePhase, NameList, Remains, RetainingFork};
+pub use node_coldstorage::erasure_report::{Erasure, ErasurePhase, NameList, Remains, RetainingFork};
 pub use node_policy::config::NodeRole;
 pub use node_policy::webhook::Rotation;
 pub use node_raftstore::replication::{Duty, ScrubReport};
