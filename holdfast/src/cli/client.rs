@@ -8,7 +8,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream, stream::BoxStream};
+use holdfast_hot_path::decode::{self, Event};
 use http::{HeaderMap, Request, Response, StatusCode, Uri, header, request::Builder};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Body as _;
@@ -17,7 +18,6 @@ use node_transfer::client::remote::ResponseLimit;
 pub(super) use node_transfer::client::response::{header, is_json, is_true, next_offset, parse};
 use percent_encoding::percent_decode_str;
 use reqwest::Body;
-use sse_stream::{Sse, SseByteStream};
 
 use super::{
     ServerArgs, Variables, access_token::AccessToken, address::ImpliedScheme, failure::Failure, hints, nodes::Nodes,
@@ -400,25 +400,7 @@ pub(super) fn chunks(body: Body) -> impl Stream<Item = Result<Bytes, Failure>> {
     })
 }
 
-/// A server-sent event.
-pub(super) struct Event {
-    pub(super) id: String,
-    pub(super) name: String,
-    pub(super) data: Vec<u8>,
-}
-
 /// The server-sent events of a body that have data.
-pub(super) fn events(body: Body) -> impl Stream<Item = Result<Event, Failure>> + Unpin {
-    let event = |parsed: Result<Sse, sse_stream::Error>| match parsed {
-        Ok(Sse { id, event, data, .. }) => Some(Ok(Event {
-            id: id.unwrap_or_default(),
-            name: event.unwrap_or_default(),
-            data: data?.into(),
-        })),
-        Err(sse_stream::Error::Body(error)) => Some(Err(*error.downcast().expect("`chunks` fails with a `Failure`"))),
-        Err(_) => Some(Err(Failure::invalid_response(
-            "the server sent an event that is not UTF-8",
-        ))),
-    };
-    SseByteStream::new(Box::pin(chunks(body))).filter_map(move |parsed| std::future::ready(event(parsed)))
+pub(super) fn events(body: Body) -> BoxStream<'static, Result<Event, Failure>> {
+    decode::events(chunks(body).boxed())
 }

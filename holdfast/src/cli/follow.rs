@@ -4,6 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use futures_util::TryStreamExt;
+use holdfast_hot_path::decode::{json_member, json_messages};
 use http::{Request, Uri};
 use node::stream::StreamName;
 use node_transfer::Selection;
@@ -12,7 +13,6 @@ use serde::Deserialize;
 use super::{
     IoStreams,
     client::{Server, events},
-    decode::{json_member, json_messages},
     failure::Failure,
     printer::{Columns, Printer},
     retry::Retry,
@@ -132,7 +132,7 @@ pub(super) async fn follow(server: &Server, mut args: FollowArgs, io: &mut IoStr
         match result {
             Ok(()) => {}
             Err(failure) if failure.is_timeout() => {}
-            Err(failure) => retry.after(failure.of_new_route("follow"), printer.io).await?,
+            Err(failure) => retry.after(failure, printer.io).await?,
         }
     }
 }

@@ -4,11 +4,11 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
+use holdfast_hot_path::decode::json_messages;
 use net::rt;
 use serde::de::IgnoredAny;
 
 use super::{
-    decode::json_messages,
     encoding::{wide_encoding, without_bom},
     failure::Failure,
 };

@@ -20,7 +20,7 @@
 //! | `health` | whether a node can serve clients |
 //! | `token` | manages tokens; needs no server |
 //! | `client`, `nodes`, `retry`, `tls`, `access_token` | HTTP; failover; backoff; certificates; the bearer token |
-//! | `decode`, `table` | JSON arrays and server-sent events; columns |
+//! | `table` | columns |
 //! | `address`, `wildcard` | server addresses without a scheme; `*` in names and prefixes |
 //! | `hints` | messages about certificates. Other errors, and URLs, are in [`node_transfer::client`] |
 //!
@@ -37,7 +37,6 @@ mod client;
 mod cluster;
 mod compact;
 mod confirm;
-mod decode;
 mod follow;
 mod health;
 mod hints;

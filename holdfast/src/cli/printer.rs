@@ -1,14 +1,10 @@
 //! Output of stream data: bytes as they are, and JSON messages one per line.
 
 use clap::Args;
+use holdfast_hot_path::decode::{json_member, json_messages};
 use http::Uri;
 
-use super::{
-    IoStreams,
-    decode::{json_member, json_messages},
-    failure::Failure,
-    target,
-};
+use super::{IoStreams, failure::Failure, target};
 
 /// How many bytes are printed between two reports of the progress.
 const PROGRESS_BYTES: u64 = 4 << 20;

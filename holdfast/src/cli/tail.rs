@@ -1,12 +1,12 @@
 //! Live reads: by long-poll or server-sent events until the stream is closed, over lost connections.
 
 use futures_util::TryStreamExt;
+use holdfast_hot_path::decode::base64;
 use serde_json::Value;
 
 use super::{
     Live,
     client::{Server, events, header, is_json, is_true},
-    decode::base64,
     failure::Failure,
     manage,
     printer::Printer,

@@ -1,6 +1,6 @@
 //! Messages of the State Protocol, parsed without changing their spelling.
 
-use crate::cli::decode::{JsonMember, json_members, json_string};
+use holdfast_hot_path::decode::{JsonMember, json_members, json_string};
 
 /// The type and the key of an entity, with their escapes decoded.
 pub(super) type EntityId = (Vec<u8>, Vec<u8>);

@@ -16,12 +16,12 @@ mod requests;
 mod state;
 
 use clap::Args;
+use holdfast_hot_path::decode::{json_member, json_messages};
 
 use super::{
     IoStreams,
     client::Server,
     confirm::{DryRunArgs, preview},
-    decode::{json_member, json_messages},
     failure::Failure,
     target, units,
 };

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::event::{EntityId, Event, InvalidEvent};
-use crate::cli::decode::{JsonMember, json_members};
+use holdfast_hot_path::decode::{JsonMember, json_members};
 
 /// The entities that exist.
 pub(super) struct State {
@@ -139,7 +139,7 @@ impl Fields {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::decode::json_messages;
+    use holdfast_hot_path::decode::json_messages;
 
     /// Expands `OPERATION TYPE KEY VALUE`, or the name of a control event.
     fn message(short: &str) -> String {

@@ -3,12 +3,12 @@
 use std::io::Write;
 
 use bytes::Bytes;
+use holdfast_hot_path::decode::json_messages;
 
 use super::lease::WakeLink;
 use crate::cli::{
     IoStreams,
     client::{Server, is_json},
-    decode::json_messages,
     failure::Failure,
     retry::Retry,
     source::Position,

@@ -1,14 +1,16 @@
-//! Decoders of JSON and base64.
+//! Decoders of JSON, server-sent events and base64, through which the commands pass their data.
 
 use std::fmt;
 
 use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream::BoxStream};
+use node_transfer::Failure;
 use serde::de::{Deserializer, IgnoredAny, Visitor};
-
-use super::failure::Failure;
+use sse_stream::{Sse, SseByteStream};
 
 /// Splits a JSON array into its elements, each with the server's spelling. `None` if it is no array.
-pub(super) fn json_messages(array: &[u8]) -> Option<Vec<&[u8]>> {
+pub fn json_messages(array: &[u8]) -> Option<Vec<&[u8]>> {
     let mut rest = array.trim_ascii().strip_prefix(b"[")?.strip_suffix(b"]")?.trim_ascii();
     let mut messages = Vec::new();
     while !rest.is_empty() {
@@ -21,23 +23,23 @@ pub(super) fn json_messages(array: &[u8]) -> Option<Vec<&[u8]>> {
 }
 
 /// A member of a JSON object, with the server's spelling. `None` if it is missing, or if this is no object.
-pub(super) fn json_member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
+pub fn json_member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let members = json_members(object)?;
     let member = members.iter().find(|member| member.name == name.as_bytes())?;
     Some(member.value)
 }
 
 /// A member of a JSON object.
-pub(super) struct JsonMember<'a> {
+pub struct JsonMember<'a> {
     /// With its escapes decoded.
-    pub(super) name: Vec<u8>,
-    pub(super) value: &'a [u8],
+    pub name: Vec<u8>,
+    pub value: &'a [u8],
     /// The name and the value, with the server's spelling.
-    pub(super) text: &'a [u8],
+    pub text: &'a [u8],
 }
 
 /// Splits a JSON object into its members. `None` if it is no object.
-pub(super) fn json_members(object: &[u8]) -> Option<Vec<JsonMember<'_>>> {
+pub fn json_members(object: &[u8]) -> Option<Vec<JsonMember<'_>>> {
     let mut rest = object.trim_ascii().strip_prefix(b"{")?.strip_suffix(b"}")?.trim_ascii();
     let mut members = Vec::new();
     while !rest.is_empty() {
@@ -55,7 +57,7 @@ pub(super) fn json_members(object: &[u8]) -> Option<Vec<JsonMember<'_>>> {
 }
 
 /// Decodes a JSON string to WTF-8, because it may have unpaired surrogates. `None` if it is no string.
-pub(super) fn json_string(text: &[u8]) -> Option<Vec<u8>> {
+pub fn json_string(text: &[u8]) -> Option<Vec<u8>> {
     struct Wtf8;
     impl Visitor<'_> for Wtf8 {
         type Value = Vec<u8>;
@@ -80,8 +82,33 @@ fn take_value<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(value)
 }
 
+/// A server-sent event.
+pub struct Event {
+    pub id: String,
+    pub name: String,
+    pub data: Vec<u8>,
+}
+
+/// The server-sent events of a body that have data.
+pub fn events(chunks: BoxStream<'static, Result<Bytes, Failure>>) -> BoxStream<'static, Result<Event, Failure>> {
+    let event = |parsed: Result<Sse, sse_stream::Error>| match parsed {
+        Ok(Sse { id, event, data, .. }) => Some(Ok(Event {
+            id: id.unwrap_or_default(),
+            name: event.unwrap_or_default(),
+            data: data?.into(),
+        })),
+        Err(sse_stream::Error::Body(error)) => Some(Err(*error.downcast().expect("`chunks` fails with a `Failure`"))),
+        Err(_) => Some(Err(Failure::invalid_response(
+            "the server sent an event that is not UTF-8",
+        ))),
+    };
+    SseByteStream::new(chunks)
+        .filter_map(move |parsed| std::future::ready(event(parsed)))
+        .boxed()
+}
+
 /// Decodes the base64 of an event, which may be broken into lines.
-pub(super) fn base64(text: &[u8]) -> Result<Vec<u8>, Failure> {
+pub fn base64(text: &[u8]) -> Result<Vec<u8>, Failure> {
     let digits: Vec<u8> = text.iter().copied().filter(|byte| !b"\n\r=".contains(byte)).collect();
     let decoded = BASE64_STANDARD_NO_PAD.decode(digits);
     decoded.map_err(|_| Failure::refused("bad_event", "the server sent an event with invalid base64"))
