@@ -23,17 +23,6 @@ pub struct Replay {
     parameters: Parameters,
 }
 
-/// Defines the methods by which the tests that 0.4.0 generated add an actor.
-macro_rules! shorthands {
-    ($($method:ident: $actor:ident,)+) => {$(
-        #[doc = concat!("Adds [`Actor::", stringify!($actor), "`].")]
-        #[must_use]
-        pub fn $method(self) -> Self {
-            self.with(Actor::$actor)
-        }
-    )+};
-}
-
 impl Replay {
     /// With the properties of this scenario and this seed of the simulation; so many nodes, groups and streams.
     ///
@@ -190,11 +179,6 @@ impl Replay {
     pub fn with(mut self, actor: Actor) -> Self {
         self.parameters.actors.insert(actor);
         self
-    }
-
-    shorthands! {
-        with_extended_readers: ExtendedReaders, with_subscribers: Subscribers, aiming: Aiming,
-        varying_requests: RequestForms, measuring_costs: Costs,
     }
 
     /// The cluster begins as a single node.

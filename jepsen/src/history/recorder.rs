@@ -142,11 +142,6 @@ impl Recorder {
         self.log().history.clocks = clocks;
     }
 
-    /// Sets the number of faults injected.
-    pub fn faults_injected(&self, count: u64) {
-        self.log().history.faults = Some(count);
-    }
-
     /// The history so far.
     #[must_use]
     pub fn history(&self) -> History {

@@ -145,9 +145,7 @@ impl Subscribers {
             "concurrency": 3, "max_attempts": 3, "start": "earliest", "wake_on_close": true,
         });
         let invoked_ns = self.transport.now_ns();
-        let created = self.call_job_queue(Method::PUT, "", &config).await;
-        // Earlier versions ignore the field.
-        let is_installed = created.is_ok_and(|created| created["start"] == "earliest");
+        let is_installed = self.call_job_queue(Method::PUT, "", &config).await.is_ok();
         if is_installed {
             self.record_job(invoked_ns, true, JobOp::Subscribe);
         }

@@ -280,7 +280,7 @@ fn a_rejected_request_stores_nothing_and_the_largest_one_fits() {
 }
 
 #[test]
-fn a_node_that_has_not_joined_reports_no_unfinished_upgrade() {
+fn a_node_that_has_not_joined_reports_that_it_has_no_leader() {
     within(async {
         let server = Server::start(configs(|_| {}).remove(2), environment()).await;
         let (name, value) = ("stream-incarnation", "4503599627370496");

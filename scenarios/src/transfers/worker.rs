@@ -66,7 +66,7 @@ impl<'a> Worker<'a> {
             let mut fields: Value = serde_json::from_str(&text).unwrap_or_default();
             fields["streams"] = text.matches("explicit").count().into();
             (fields["created_at"], fields["status"]) = Default::default();
-            // An earlier version cannot always be given the same start.
+            // A server with only the protocol cannot always be given the same start.
             fields["start"] = json!((round.to == Server::Current).then_some(&fields["start"]));
             fields
         };

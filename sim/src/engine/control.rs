@@ -80,11 +80,6 @@ impl Control {
         self.0.state().hosts[host.index()].name.clone()
     }
 
-    /// The host whose code is running.
-    pub fn current_host(&self) -> HostId {
-        self.0.state().host
-    }
-
     /// Whether a host is up (it may be frozen).
     pub fn is_up(&self, host: HostId) -> bool {
         self.0.state().hosts[host.index()].alive

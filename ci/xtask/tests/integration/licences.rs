@@ -7,12 +7,13 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Licences that permit that.
-const PERMITTED: [&str; 11] = [
+const PERMITTED: [&str; 12] = [
     "0BSD",
     "Apache-2.0",
     "BSD-2-Clause",
     "BSD-3-Clause",
     "BSL-1.0",
+    "CDLA-Permissive-2.0",
     "ISC",
     "MIT",
     "Unicode-3.0",

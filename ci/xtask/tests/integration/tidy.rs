@@ -32,10 +32,6 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
     ("net/testkit", &["net"]),
     ("node/testkit", &["ci/harness", "net", "net/testkit", "node", "storage"]),
     (
-        "node/transfer",
-        &["net", "net/testkit", "node", "node/testkit", "storage"],
-    ),
-    (
         "holdfast",
         &[
             "ci/harness",
@@ -49,7 +45,7 @@ const DEPENDENCY_RULES: &[(&str, &[&str])] = &[
             "storage/s3",
         ],
     ),
-    ("holdfast/hot-path", &["net", "node", "storage"]),
+    ("holdfast/hot-path", &["net", "node", "node/transfer", "storage"]),
     ("sim", &["net", "node", "storage", "storage/rocks", "storage/s3"]),
     ("jepsen", &["ci/harness"]),
     ("scenarios", &["jepsen", "net", "node", "node/transfer", "sim"]),
@@ -77,6 +73,9 @@ fn dependency_rules() -> BTreeMap<&'static str, Vec<&'static str>> {
         };
         rules.insert(layer, [outside, &LAYERS[..height]].concat());
     }
+    // Its tests start whole nodes.
+    let outside = ["net", "net/testkit", "node", "node/testkit", "storage"];
+    rules.insert("node/transfer", [&outside, LAYERS].concat());
     rules
 }
 

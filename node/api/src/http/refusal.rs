@@ -1,7 +1,7 @@
 //! Errors for refusals of the state machine, and for writes and reads that failed.
 
 use http::{HeaderValue, header, request::Parts};
-use node_dataplane::service::{ReadError, Service, WriteError, error::Bound};
+use node_dataplane::service::{ReadError, WriteError, error::Bound};
 use node_model::stream::{
     BucketRefusal, FORK_DEPTH_MAX, FORKS_MAX, Field, ForkRefusal, IncarnationToken, Offset, ReadRefusal, Refusal,
     SnapshotRefusal, StreamPosition, StreamRow,
@@ -120,16 +120,6 @@ pub(super) fn none_match(position: &StreamPosition) -> ApiError {
             "If-None-Match precondition failed: it matches the current state of the stream; nothing was changed",
         )
         .with_position(position)
-}
-
-/// A node learns the log format when it joins its cluster. Until then it must not report an unfinished upgrade, because
-/// clients would do without the feature instead of retrying.
-pub(super) fn unless_joining(error: ApiError, service: &Service) -> ApiError {
-    if error.code == "upgrade_unfinished" && !service.membership.is_member() {
-        let message = "this node has not joined its cluster yet; nothing was stored, retry later or use another node";
-        return ErrorCode::NoLeader.with_message(message);
-    }
-    error
 }
 
 /// The error of a create that its bucket refused.

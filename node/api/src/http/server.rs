@@ -29,7 +29,7 @@ use super::{
     framing, gzip,
     handlers::{self, Context, Shared},
     headers::vary,
-    local, offsets, refusal,
+    local, offsets,
     request::{self, ApiRequest},
     response::{self, HttpResult},
     response_body::ResponseBody,
@@ -196,7 +196,6 @@ impl Http {
 
     /// Counts an error, and returns its response.
     fn failure(&self, error: ApiError) -> Response<ResponseBody> {
-        let error = refusal::unless_joining(error, &self.cx.node);
         self.cx.counts.rejected(error.status, error.code);
         response::error(error)
     }

@@ -35,7 +35,7 @@
 //! | `witnesses` | nodes that show that the cluster exists |
 //! | `object_stores` | what nodes say of their object stores in the handshake |
 //! | `promises` | the election timeouts of the members, which limit the lease |
-//! | `release`, `stored` | which releases may be members beside this one; the directories of earlier ones |
+//! | `release`, `release_check`, `stored` | which releases may be members beside this one, and which the others run; the directories of earlier ones |
 //! | `log_format` | negotiation of the format of commands in the log |
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 
@@ -65,6 +65,7 @@ pub mod quarantine;
 mod recovery;
 mod rejection;
 mod release;
+mod release_check;
 mod relocation;
 mod revocations_file;
 pub mod roster;

@@ -352,6 +352,15 @@ pub struct RenewTtl {
     pub incarnation: u64,
 }
 
+/// What follows the version byte of an encoded command. The command omits the other fields when it is serialized.
+pub(super) type Meta = (
+    Option<ExternalBody>,
+    WriteOptions,
+    Command,
+    LifecycleOptions,
+    Vec<FrameLen>,
+);
+
 impl Command {
     /// A command that no leader has stamped yet.
     #[must_use]

@@ -6,21 +6,12 @@
 use bytes::Bytes;
 
 use super::{
-    command::{Command, ExternalBody, LifecycleOptions, Op, PIECE_BYTES, WriteOptions},
+    command::{Command, ExternalBody, Meta, Op, PIECE_BYTES, WriteOptions},
     log_format::{LOG_FORMAT, LOG_FORMAT_MIN, LOG_FORMAT_REWIND},
     stored,
     tiered::FrameLen,
     versioned::{self, BadFormat},
 };
-
-/// What follows the version byte of a meta. The command omits the other fields when it is serialized.
-pub(super) type Meta = (
-    Option<ExternalBody>,
-    WriteOptions,
-    Command,
-    LifecycleOptions,
-    Vec<FrameLen>,
-);
 
 impl Command {
     /// The version in which it is encoded. It may be proposed only after the cluster has negotiated that log format.

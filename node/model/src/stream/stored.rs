@@ -4,8 +4,7 @@
 //! previous one, so what an older one lacks has its default. `docs/internals/formats.md` lists the versions.
 
 use super::{
-    command::{LifecycleOptions, WriteOptions},
-    encoding::Meta,
+    command::{LifecycleOptions, Meta, WriteOptions},
     image::Block,
     log_format::LOG_FORMAT,
     versioned::{BadFormat, decode},

@@ -212,7 +212,7 @@ impl Failure {
         self.error_response()?.allowed_methods.as_deref()
     }
 
-    /// Explains the 404 of a route that earlier versions lack.
+    /// Explains the 404 of a route that the previous release lacks.
     pub fn of_new_route(self, feature: &str) -> Self {
         match self.is_not_found() {
             true => self.with_message(format!(

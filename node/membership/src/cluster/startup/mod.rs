@@ -334,7 +334,7 @@ fn without_a_cluster(identity: &Identity, settings: &MembershipSettings, respons
     }
     let too_old = responses
         .peers()
-        .filter_map(|(_, peer)| release::check_hello(peer).err());
+        .filter_map(|(_, peer)| release::check_hello(&peer.hello, &peer.extension).err());
     obstacles.extend(too_old.map(|why| why.to_string()));
     // A restore is the operator's statement that the earlier cluster is lost, and the S3 bucket fences what is left of it.
     if !restores && !has_member {

@@ -16,7 +16,7 @@ use crate::http::{
     audit::{Action, AuditRecord},
     authorization::{Credentials, RequestContext, authorize, avoid_forbidden},
     errors::ApiError,
-    offsets, refusal,
+    offsets,
     request::{ApiRequest, Write},
     response,
     response_body::ResponseBody,
@@ -120,8 +120,7 @@ impl Items {
     }
 
     /// Counts an error, and returns the response that a single request would get.
-    fn failure(&self, error: ApiError) -> Response<ResponseBody> {
-        let mut error = refusal::unless_joining(error, &self.cx.node);
+    fn failure(&self, mut error: ApiError) -> Response<ResponseBody> {
         self.cx.counts.rejected(error.status, error.code);
         offsets::qualify_error(&mut error);
         let mut response = response::error(error);
