@@ -25,6 +25,7 @@ const WEBHOOK = {
   wake_id: "1",
   generation: 1,
   callback_token: "token",
+  lease_ttl_ms: 600_000,
   streams: [{ path: NAME, acked_offset: "0", tail_offset: "1", has_pending: true }],
 };
 

@@ -1,4 +1,5 @@
 // Two libraries adopt an event's id as soon as they parse it. They lose no message when the connection breaks inside an event.
+// `eventsource` is pinned to version 2, which has that behaviour.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 

@@ -131,7 +131,7 @@ describe("jobs", TOGETHER, patient(() => {
       assert.equal((await outcome.opened).closeReason, "complete");
     });
 
-    it("continues after an attempt of version 0.5.0", async (test) => {
+    it("continues after a stored attempt whose Stream-Seq has only a rank", async (test) => {
       const answer = answerOf("upgraded", "first");
       const headers = { "content-type": "text/plain", "stream-seq": `f${"0".repeat(40)}.000000+` };
       assert.ok((await holdfast.fetch(holdfast.url(answer), { method: "PUT", headers, body: "part" })).ok);

@@ -55,7 +55,7 @@ describe("independence", TOGETHER, () => {
     "has no quorum": () => rejection(503, "no_leader"),
   })) {
     for (const method of ["history", "follow"]) {
-      it(`${method}() continues while each request with another stream ${name}, as with an older server`, async (test) => {
+      it(`${method}() continues while each request with another stream ${name}`, async (test) => {
         const streams = ["healthy", "unreadable"].map((kind) => `isolated/${method} ${name} ${kind}`);
         await Promise.all(streams.map((stream) => create(stream, [1, 2])));
         const healed = gate();

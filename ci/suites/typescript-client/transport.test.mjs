@@ -45,7 +45,7 @@ describe("transport", TOGETHER, () => {
     });
 
     for (const [name, route] of Object.entries({
-      "an older server": () => rejection(404, "not_found"),
+      "a gateway without the route": () => rejection(404, "not_found"),
       "a firewall": () => page(403),
       "a login": () => page(401),
       "a website": () => page(200),

@@ -52,9 +52,8 @@ export const POST: (request: Request) => Promise<Response> = await holdfast.answ
 // @ts-expect-error A worker has no receiver.
 (await holdfast.answer("chats/*", () => ["text"]))(new Request("url"));
 
-// A handler of 0.4.0 uses `attempt`, and a test of 0.3.0 omits it.
 const handler: Handler<number> = (_, { attempt }) => attempt + 1;
-handler({ value: 1, offset: "0", next: "2", time: null }, { stream: "a", generation: 1, signal: AbortSignal.abort() });
+handler({ value: 1, offset: "0", next: "2", time: null }, { stream: "a", generation: 1, attempt: 1, signal: AbortSignal.abort() });
 await holdfast.work("id", handler);
 
 // @ts-expect-error A writer takes values, not JSON text.

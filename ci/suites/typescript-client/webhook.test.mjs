@@ -171,7 +171,7 @@ describe("webhooks", { ...TOGETHER, concurrency: false }, () => {
 
   it("does not acknowledge a webhook whose handling was aborted", async () => {
     const tail_offset = (await create("aborted/a", [1, 2])).headers.get("stream-next-offset");
-    const webhook = { generation: 1, streams: [{ path: "aborted/a", acked_offset: "0".repeat(20), tail_offset, has_pending: true }] };
+    const webhook = { generation: 1, lease_ttl_ms: 60_000, streams: [{ path: "aborted/a", acked_offset: "0".repeat(20), tail_offset, has_pending: true }] };
     const controller = new AbortController();
     const handled = [];
     const handler = ({ value }) => controller.abort(handled.push(value));

@@ -149,11 +149,9 @@ describe("writer", TOGETHER, () => {
     }
   });
 
-  it("appends to a cluster that is not upgraded, and once if the platform resends a request", async () => {
-    const outdated = () => Response.json({ error: { code: "upgrade_unfinished" } }, { status: 503 });
-    const client = faulty((send, _, { headers }) =>
-      headers.has("producer-transient") ? outdated() : send().then(send),
-    );
+  it("waits for a cluster that is starting, and appends once if the platform resends a request", async () => {
+    let rejections = 2;
+    const client = faulty((send) => (rejections-- > 0 ? rejection(503, "upgrade_unfinished") : send().then(send)));
     await create("writer/mixed");
     for (const text of ["1", "2"]) await client.stream("writer/mixed").append(text);
     await client.writer("writer/mixed").append(3);
@@ -168,39 +166,6 @@ describe("respond", TOGETHER, () => {
     await assert.rejects(holdfast.respond("respond/once", assert.fail), { code: "stream_exists" });
     assert.deepEqual(await ending("respond/once"), ["a😀b", "complete"]);
   });
-
-  // Only without claims, as in 0.4.0, can another writer overtake a response whose source has started.
-  const withoutClaims = async (url, init) => (init.headers.has("stream-claim") ? rejection(400, "empty_body") : fetch(url, init));
-  for (const [name, source, code, states = ["open", "closed"]] of [
-    ["has a chunk", () => ["b"], "stream_exists"],
-    ["is empty", () => [], "stream_exists"],
-    ["throws", () => Promise.reject(new RangeError()), "RangeError"],
-    ["is aborted", (controller) => new Promise(() => controller.abort()), "stream_exists"],
-    ["is silent", () => new Promise(() => {}), "stream_exists", ["closed"]],
-  ]) {
-    for (const state of states) {
-      it(`leaves a faster, ${state} response intact if its own source ${name}`, patient(async () => {
-        const [stream, controller] = [`respond/${state} ${name}`, new AbortController()];
-        let faster;
-        const overtaken = async () => {
-          const create = { exclusive: true, idleTimeoutSeconds: 60 };
-          faster = holdfast.writer(stream, { contentType: "text/plain", create });
-          await faster.append("a");
-          if (state === "closed") await faster.close();
-          return source(controller);
-        };
-        const client = new Holdfast({ urls, fetch: withoutClaims });
-        const [outcome] = await codes([client.respond(stream, overtaken, { signal: controller.signal })]);
-        // A keep-alive may report the close before the source throws.
-        if (state === "open" || outcome !== "stream_exists") assert.equal(outcome, code);
-        if (state === "open") {
-          await faster.append("a");
-          await faster.close();
-        }
-        assert.deepEqual(await ending(stream), [state === "open" ? "aa" : "a", "complete"]);
-      }));
-    }
-  }
 
   for (const start of ["tail", "fork-offset", "start-offset"]) {
     for (const chunks of [["b"], []]) {

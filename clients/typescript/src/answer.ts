@@ -4,10 +4,10 @@
 // start over. The claim also has the number of the attempt, so the response counts its attempts however they end: see
 // seq.ts.
 import { cancelOwn } from "./cancel.js";
-import { hasCode, HoldfastError, requirePositive, unsupported } from "./error.js";
+import { hasCode, HoldfastError, requirePositive } from "./error.js";
 import { appendMessage, type FailResponse, failureIn } from "./failure.js";
 import { isStop, isTimeout } from "./interruption.js";
-import { type HandlerContext, Park, scopeOf } from "./job.js";
+import { type Job, Park, scopeOf } from "./job.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
 import { claim, lastSeqOf, readLastSeq } from "./ownership.js";
 import { reschedule } from "./reschedule.js";
@@ -31,8 +31,8 @@ const LOST = ["stream_closed", "stream_exists", ...REPLACED];
 
 export class JobResponse implements ResponseAttempt {
   /**
-   * It rises once the count of the response is known. The job's own count is a lower bound, which covers the attempts
-   * of version 0.5.0, failures without a stream, and a death between a discard and the next claim.
+   * It rises once the count of the response is known. The job's own count is a lower bound, which covers failures
+   * without a stream, and a death between a discard and the next claim.
    */
   number: number;
   hasUnusableName = false;
@@ -49,7 +49,7 @@ export class JobResponse implements ResponseAttempt {
   #hasCount = false;
   #isRunning = true;
 
-  constructor(responding: Responding, job: HandlerContext, aborted: AbortSignal) {
+  constructor(responding: Responding, job: Job, aborted: AbortSignal) {
     const { maxAttempts = MAX_ATTEMPTS } = responding.options;
     this.#responding = responding;
     this.#aborted = aborted;
@@ -68,7 +68,6 @@ export class JobResponse implements ResponseAttempt {
     requirePositive({ maxAttempts: options.maxAttempts ?? MAX_ATTEMPTS });
     const { nextRank, address } = this.#scope.origin;
     const rank = nextRank();
-    if (!rank) throw unsupported("the option job", "0.5.0");
     try {
       const acquired = await this.#acquire(rank);
       if (!(acquired instanceof Lifecycle)) {
@@ -185,13 +184,12 @@ export class JobResponse implements ResponseAttempt {
       const count = last && last.rank < rank ? last.count : 0;
       this.number = Math.max(this.number, count + 1);
       this.#hasCount ||= count > 0;
-      // The job may have spent its attempts before this call, for example during an upgrade. The model then gets one.
+      // The job may have spent its attempts before this call. The model then gets one.
       const isExhausted = last && this.number > this.#maxAttempts;
       const seq = claimSeqOf(rank, this.number, this.#scope.origin.address);
       stream.closeSeq = seq + STAGES.close;
       this.#claimed = { stream, seq };
-      const headers = (await claim(stream, seq, call))?.headers;
-      if (!headers) throw unsupported("the option job", "0.5.0");
+      const { headers } = await claim(stream, seq, call);
       if ("stream-closed" in headers) return endingOf(headers);
       if (isExhausted) {
         return await this.#fail(

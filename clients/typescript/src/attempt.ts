@@ -67,8 +67,8 @@ export class Attempt {
         this.#end();
         reject(error);
       };
-      // The promise cannot be relied on: in Node.js 20, an abort does not always reject a read of the body, and a
-      // cancelled read looks like the end of the body.
+      // The promise cannot be relied on: a caller's `fetch` may ignore an abort, and a cancelled read looks like the
+      // end of the body.
       unlink = onAbort(this.#stopped, fail);
       // A caller's `fetch` may return its response without a promise.
       Promise.resolve(promise).then((result) => {

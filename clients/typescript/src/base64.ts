@@ -1,4 +1,4 @@
-// Base64 without Node.js's `Buffer`.
+// Base64 without Node.js's `Buffer`, and without `Uint8Array.fromBase64`, which React Native may lack.
 
 /** Decodes base64 or base64url. Throws if the text is neither. */
 export function fromBase64(text: string): Uint8Array<ArrayBuffer> {

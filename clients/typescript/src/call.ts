@@ -20,8 +20,6 @@ export interface Call {
   persistent?: boolean;
   /** An attempt ends when another request finds its node unresponsive, or the token is reset. */
   interruptible?: boolean;
-  /** `upgrade_unfinished` is not retried. */
-  needsUpgrade?: boolean;
   /** It is sent only for the user of this session. */
   session?: Session;
   /** Changes the request before each attempt. */

@@ -49,8 +49,9 @@ async function stop(transport: Transport, send: Send, name: string, call: Call):
   for (let round = 1; ; round++) {
     const stream = new Lifecycle(send, name);
     try {
-      // This obtains the incarnation. An older cluster has no attempts, and `close()` names what else it lacks.
-      const seq = (await stream.keepAlive(call)) ? await readLastSeq(stream, call) : "";
+      // This obtains the incarnation.
+      await stream.keepAlive(call);
+      const seq = await readLastSeq(stream, call);
       const last = lastAttemptOf(seq);
       // Sorts before every later write of an attempt.
       if (last?.job) stream.closeSeq = `${seq}!`;

@@ -13,7 +13,7 @@ import type { RespondOptions } from "./responding.js";
 import type { Source } from "./source.js";
 import type { Transport } from "./transport.js";
 import { abortable } from "./waiting.js";
-import { type JobHandler, logError } from "./wake.js";
+import { type Handler, logError } from "./wake.js";
 import type { Webhook, WebhookOptions, WebhookRequest, WebhookResult } from "./webhook.js";
 import type { WorkOptions } from "./work.js";
 import { sendAlone } from "./write.js";
@@ -53,9 +53,9 @@ export type Receiver = (request: Request) => Promise<Response>;
 /** The calls of the client on which this is built. */
 interface Client {
   respond(stream: string, source: Source<unknown>, options: RespondOptions): Promise<Ending>;
-  work(subscription: string, handler: JobHandler<unknown>, options: WorkOptions): Promise<void>;
+  work(subscription: string, handler: Handler<unknown>, options: WorkOptions): Promise<void>;
   verifyWebhook(request: WebhookRequest): Promise<Webhook>;
-  handleWebhook(webhook: Webhook, handler: JobHandler<unknown>, options: WebhookOptions): Promise<WebhookResult>;
+  handleWebhook(webhook: Webhook, handler: Handler<unknown>, options: WebhookOptions): Promise<WebhookResult>;
 }
 
 const OPTIONS: Record<keyof AnswerOptions | "webhook", true> = {
@@ -99,12 +99,7 @@ export async function answer(
   return undefined;
 }
 
-function handlerOf(
-  client: Client,
-  transport: Transport,
-  generate: Generate,
-  options: AnswerOptions,
-): JobHandler<unknown> {
+function handlerOf(client: Client, transport: Transport, generate: Generate, options: AnswerOptions): Handler<unknown> {
   const { turns = 10, contentType, maxAttempts, onError = logError } = options;
   // In a job, these errors would recur for ever.
   if (typeof generate !== "function") throw new TypeError(`generate must be a function, not ${typeof generate}`);
@@ -159,7 +154,7 @@ async function failInSubstitute(transport: Transport, answer: string, signal: Ab
 function receiverOf(
   client: Client,
   subscription: string,
-  handler: JobHandler<unknown>,
+  handler: Handler<unknown>,
   options: WebhookOptions,
 ): Receiver {
   return async (request) => {

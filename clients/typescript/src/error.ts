@@ -52,11 +52,6 @@ export function unknownOutcome(request: string, cause: unknown): HoldfastError {
   return new HoldfastError("outcome_unknown", message, { url: cause instanceof HoldfastError ? cause.url : "", cause });
 }
 
-/** For an option that an older node has ignored. */
-export function unsupported(option: string, version = "0.4.0"): HoldfastError {
-  return new HoldfastError("upgrade_unfinished", `${option} requires version ${version} on all nodes`);
-}
-
 export function requirePositive(options: Record<string, number>): void {
   for (const [name, value] of Object.entries(options)) {
     if (!(value > 0)) throw new RangeError(`${name} must be positive, not ${value}`);

@@ -69,16 +69,11 @@ export class HttpFeed implements Feed {
     for (let mode: Mode = "false"; this.#isPolling && !signal.aborted; mode = "long-poll") {
       const nextAt = performance.now() + POLL_INTERVAL_MS;
       let hasEvents = false;
-      try {
-        const selection = select();
-        for await (const items of this.#events(selection, mode, await this.#request(selection, mode, call))) {
-          hasEvents = true;
-          yield items;
-          void this.#probe(select, signal);
-        }
-      } catch (error) {
-        // A node of 0.3.0 streams in any mode, and accepts `closed` only with a prefix.
-        if (mode !== "long-poll" || !hasCode(error, "bad_follow")) throw error;
+      const selection = select();
+      for await (const items of this.#events(selection, mode, await this.#request(selection, mode, call))) {
+        hasEvents = true;
+        yield items;
+        void this.#probe(select, signal);
       }
       if (!hasEvents || nextAt > endAt) return;
       await sleep(Math.max(0, nextAt - performance.now()), signal);
@@ -191,7 +186,5 @@ export class HttpFeed implements Feed {
 /** The listed streams that an error names as forbidden. */
 export function forbiddenBy(error: unknown): string[] {
   if (!hasCode(error, "forbidden", "unauthorized")) return [];
-  const { streams, permission } = (error.json as { error: { streams?: string[]; permission?: string } }).error;
-  // A node of 0.3.0 names only the first.
-  return streams ?? /^read:=(.*)/.exec(permission ?? "")?.slice(1) ?? [];
+  return (error.json as { error: { streams?: string[] } }).error.streams ?? [];
 }

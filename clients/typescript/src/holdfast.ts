@@ -25,7 +25,7 @@ import type { Source } from "./source.js";
 import { openStream, type Stream, type StreamOptions } from "./stream.js";
 import { Subscription } from "./subscription.js";
 import { type HoldfastOptions, Transport } from "./transport.js";
-import type { JobHandler } from "./wake.js";
+import type { Handler } from "./wake.js";
 import {
   handleWebhook,
   verifyWebhook,
@@ -166,7 +166,7 @@ export class Holdfast {
    * Handles the messages of a pull-wake subscription until `signal` aborts. Rejects after a permanent error, once all
    * handlers have returned.
    */
-  work<T = unknown>(subscription: string, handler: JobHandler<T>, options: WorkOptions = {}): Promise<void> {
+  work<T = unknown>(subscription: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
     return work(this.#transport, subscription, handler, options);
   }
 
@@ -182,7 +182,7 @@ export class Holdfast {
   /** Handles the pending messages of a verified webhook, and returns the body for the response. */
   handleWebhook<T = unknown>(
     webhook: Webhook,
-    handler: JobHandler<T>,
+    handler: Handler<T>,
     options: WebhookOptions = {},
   ): Promise<WebhookResult> {
     return handleWebhook(this.#transport, webhook, handler, options);

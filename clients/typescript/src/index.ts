@@ -12,7 +12,7 @@ export type { Follow, FollowOptions, Position, Positions, ReadOptions, Update } 
 export type { ForkOptions } from "./fork.js";
 export type { History, HistoryOptions } from "./history.js";
 export { Holdfast } from "./holdfast.js";
-export { type Failure, type HandlerContext, type Job, Park, RetryLater } from "./job.js";
+export { type Failure, type Job, Park, RetryLater } from "./job.js";
 export type { Wake, WakeStream } from "./lease.js";
 export type { CreateOptions, Ending } from "./lifecycle.js";
 export type { ListedStream } from "./list.js";

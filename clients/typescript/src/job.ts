@@ -4,27 +4,21 @@ import { markInterruption } from "./interruption.js";
 import type { Scope } from "./scope.js";
 import { abortable, onAbort, timer, withGrace } from "./waiting.js";
 
-/** What a test must pass to a handler. */
-export interface HandlerContext {
+/** The context of one call of a handler. */
+export interface Job {
   stream: string;
   /** Higher in each later wake: a fencing token for the handler's effects on this stream. */
   generation: number;
-  /** A number. Only `any` lets a test omit it, as those of 0.3.0 do, and a handler use it without a check. */
-  attempt?: any; // eslint-disable-line @typescript-eslint/no-explicit-any
-  /** Aborts at the time limit or when the lease is lost, after which another worker may get this message. */
-  signal: AbortSignal;
-}
-
-/** What the package passes to a handler. */
-export interface Job extends HandlerContext {
   /** 1 at first, and higher after each failure of this message that counts towards `max_attempts`. */
   attempt: number;
+  /** Aborts at the time limit or when the lease is lost, after which another worker may get this message. */
+  signal: AbortSignal;
 }
 
 /** A symbol survives a copy of the context, and stays out of its JSON. */
 export const SCOPE = Symbol("holdfast.job");
 
-export function scopeOf(job: HandlerContext): Scope {
+export function scopeOf(job: Job): Scope {
   const scope = (job as { [SCOPE]?: Scope })[SCOPE];
   if (!scope) throw new TypeError("job must be the context that work() or handleWebhook() passes to a handler");
   return scope;

@@ -19,9 +19,9 @@ export class KeepAlive {
   readonly #transport: Transport;
   readonly #stream: Lifecycle;
   readonly #call: Call;
+  readonly #maxIntervalMs: number;
   readonly #onEnd: (error: HoldfastError) => void;
   readonly #stopped = new AbortController();
-  #maxIntervalMs: number;
   #hasAsked = false;
   #activeAt = performance.now();
   #confirmedAt = this.#activeAt;
@@ -82,8 +82,7 @@ export class KeepAlive {
     const stream = this.#mustAsk ? new Lifecycle(this.#stream.send, this.#stream.name) : this.#stream;
     const timeoutMs = requestTimeoutMs(this.#transport, stream.idleTimeoutMs);
     try {
-      const isSupported = await stream.keepAlive({ ...this.#call, retryMs: this.#intervalMs, timeoutMs });
-      if (!isSupported) this.#maxIntervalMs = Infinity;
+      await stream.keepAlive({ ...this.#call, retryMs: this.#intervalMs, timeoutMs });
       if (this.#mustAsk) this.#stream.idleTimeoutMs = stream.idleTimeoutMs;
       this.#hasAsked = true;
       this.#confirmedAt = performance.now();

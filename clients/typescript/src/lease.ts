@@ -11,7 +11,7 @@ export interface WakeStream {
   tail_offset: string;
   has_pending: boolean;
   incarnation?: string;
-  /** That of the first pending message. Absent until all nodes have version 0.4.0. */
+  /** That of the first pending message. */
   attempt?: number;
   /** Its close is pending. */
   closed?: boolean;
@@ -21,14 +21,14 @@ export interface Wake {
   wake_id: string;
   generation: number;
   streams: WakeStream[];
-  /** Sorts after that of every earlier wake. Absent until all nodes have version 0.5.0. */
-  fence?: string;
+  /** Sorts after that of every earlier wake. */
+  fence: string;
   max_attempts?: number | null;
 }
 
 export interface Claim extends Wake {
   token: string;
-  lease_ttl_ms?: number;
+  lease_ttl_ms: number;
 }
 
 export interface Ack {
@@ -39,17 +39,10 @@ export interface Ack {
 /** Leaves time to try another node when one does not respond. */
 const RENEWALS_PER_LEASE = 3;
 
-/** The webhooks of 0.3.0 do not state their lease, which is within these limits. */
-const TTL_MIN_MS = 1000;
-const TTL_MAX_MS = 600_000;
-
 export class Lease {
   readonly ttlMs: number;
-  /** Whether all nodes accept `access_token`, `park` and `interrupted`. */
-  readonly isUpgraded: boolean;
   /** A webhook receiver may still roll back, so its renewals save no progress. */
   readonly #isProvisional: boolean;
-  readonly #presentsAccessToken: boolean;
   readonly #transport: Transport;
   readonly #path: string;
   readonly #claim: Claim;
@@ -64,10 +57,8 @@ export class Lease {
     this.#path = `${subscriptionPath}/${route}`;
     this.#claim = claim;
     this.#isProvisional = route === "callback";
-    this.ttlMs = claim.lease_ttl_ms ?? TTL_MAX_MS;
-    this.isUpgraded = claim.streams.some(({ attempt }) => attempt !== undefined);
-    this.#presentsAccessToken = this.isUpgraded && route === "ack";
-    this.#intervalMs = (claim.lease_ttl_ms ?? TTL_MIN_MS) / RENEWALS_PER_LEASE;
+    this.ttlMs = claim.lease_ttl_ms;
+    this.#intervalMs = this.ttlMs / RENEWALS_PER_LEASE;
     void this.#renew();
   }
 
@@ -81,12 +72,6 @@ export class Lease {
     [this.signal, reason].forEach(markInterruption);
     if (!this.#renewing.signal.aborted) this.#lost.abort(reason);
     this.#renewing.abort();
-  }
-
-  /** The failure without the fields that this cluster would reject. */
-  supported(failure: Failure): Failure {
-    const { stream, error, delay_ms } = failure;
-    return this.isUpgraded ? failure : { stream, error, ...(delay_ms !== undefined && { delay_ms }) };
   }
 
   /** The offsets that the server has not confirmed. */
@@ -111,8 +96,7 @@ export class Lease {
     this.#renewing.abort();
     // A lease that has expired by the local clock may have been renewed by a request whose response was lost.
     if (hasCode(this.signal.reason, "FENCED")) throw this.signal.reason;
-    const retryMs = this.#claim.lease_ttl_ms ?? this.#transport.retryMs;
-    await this.#acknowledge(this.progress, { done: true, failed }, { signal, retryMs });
+    await this.#acknowledge(this.progress, { done: true, failed }, { signal, retryMs: this.ttlMs });
     this.signal.throwIfAborted();
   }
 
@@ -155,7 +139,7 @@ export class Lease {
     const json = { wake_id, generation, acks, ...fields };
     await this.#transport.request(this.#path, {
       json,
-      anonymous: !this.#presentsAccessToken,
+      anonymous: this.#isProvisional,
       // Its rejection tells the server that an expiry of the lease is not the fault of the streams.
       usesLastToken: true,
       amend: (request, access_token) => {
@@ -164,7 +148,7 @@ export class Lease {
       },
       idempotent: true,
       persistent: true,
-      timeoutMs: Math.min(this.ttlMs / RENEWALS_PER_LEASE, this.#transport.timeoutMs),
+      timeoutMs: Math.min(this.#intervalMs, this.#transport.timeoutMs),
       ...call,
     });
     for (const { stream, offset } of acks) if (this.#progress.get(stream) === offset) this.#progress.delete(stream);

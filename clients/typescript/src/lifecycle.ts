@@ -1,5 +1,5 @@
 // Creates a stream, keeps it open, and closes it.
-import { hasCode, HoldfastError, unknownOutcome, unsupported } from "./error.js";
+import { hasCode, HoldfastError, unknownOutcome } from "./error.js";
 import { bytesBetween, type CloseReason } from "./message.js";
 import { query, streamPath } from "./paths.js";
 import { mayHaveExecuted, outcomeOf } from "./retry.js";
@@ -70,7 +70,6 @@ export class Lifecycle implements Target {
     };
     this.#start = sent["stream-fork-offset"] ?? sent["stream-start-offset"] ?? "0";
     const { status, headers } = await this.request("PUT", sent, call);
-    if (idleTimeoutSeconds && !headers[IDLE_TIMEOUT]) throw unsupported("idleTimeoutSeconds");
     const tail = headers["stream-next-offset"]!;
     // A retry of this client's own request gets 200 too.
     this.isNew = status === 201;
@@ -81,23 +80,15 @@ export class Lifecycle implements Target {
     return tail;
   }
 
-  /** Returns whether the cluster supports keep-alives. */
-  async keepAlive(call: Call): Promise<boolean> {
-    try {
-      await this.request("POST", { "stream-keep-alive": "true" }, call);
-      return true;
-    } catch (error) {
-      if (hasCode(error, "empty_body", "upgrade_unfinished")) return false;
-      throw error;
-    }
+  async keepAlive(call: Call): Promise<void> {
+    await this.request("POST", { "stream-keep-alive": "true" }, call);
   }
 
   async close(reason: CloseReason, call: Call): Promise<Ending> {
     let ending: Ending;
     try {
       // This obtains the incarnation without the permission to read.
-      const isOutdated = !this.incarnation && !(await this.keepAlive(call));
-      if (isOutdated && reason !== "complete") throw unsupported(`the close reason ${reason}`);
+      if (!this.incarnation) await this.keepAlive(call);
       const fields = { "stream-closed": "true", "stream-close-reason": reason === "complete" ? undefined : reason };
       ending = endingOf(
         (await this.request("POST", { ...fields, "stream-seq": this.closeSeq ?? this.firstSeq }, call)).headers,
@@ -134,7 +125,7 @@ export class Lifecycle implements Target {
   async request(method: Write["method"], fields: Fields, call: Call): Promise<Reply> {
     const headers = { ...fields, "stream-incarnation": this.incarnation };
     const urgency = "stream-keep-alive" in fields ? undefined : "first";
-    const always = { idempotent: true, needsUpgrade: true, persistent: true };
+    const always = { idempotent: true, persistent: true };
     const sending = this.send({ target: this, method, headers: () => headers, urgency }, { ...call, ...always });
     const { response, error } = await abortable(sending, call.signal);
     if (error) throw error;
@@ -152,11 +143,11 @@ export async function sendClose(transport: Transport, path: string, call: Call):
     const init = { ...call.init, headers: new Headers(headers) };
     for (const name of ["stream-closed", "stream-close-reason"]) init.headers.delete(name);
     init.headers.set("stream-keep-alive", "true");
-    const probe = await transport.send(path, { ...call, init, idempotent: true, needsUpgrade: true });
+    const probe = await transport.send(path, { ...call, init, idempotent: true });
     const { response, error } = probe;
-    if (error && outcomeOf(error) !== "permanent" && error.code !== "upgrade_unfinished") return probe;
+    if (error && outcomeOf(error) !== "permanent") return probe;
     const incarnation = response?.headers.get("stream-incarnation");
-    // The cluster has no keep-alives, or the close is rejected too.
+    // The stream is closed, or the close is rejected too.
     if (!incarnation) return transport.send(path, call);
     headers.set("stream-incarnation", incarnation);
   }

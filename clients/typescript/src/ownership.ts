@@ -8,13 +8,10 @@ import { STAGES } from "./seq.js";
 import type { Call } from "./transport.js";
 import type { Reply } from "./write.js";
 
-/** Exclusive writers and the responses of 0.4.0 send this with their first append, so a claim excludes them too. */
+/** Exclusive writers send this with their first append, so a claim excludes them too. */
 const PLAIN_RANK = "0";
-/** How a cluster without claims rejects one. */
-const UNSUPPORTED = ["empty_body", "upgrade_unfinished"];
 
-/** Returns nothing if the cluster does not support claims. */
-export async function claim(stream: Lifecycle, rank: string, call: Call): Promise<Reply | undefined> {
+export async function claim(stream: Lifecycle, rank: string, call: Call): Promise<Reply> {
   // With a producer, a retry is a duplicate instead of a conflict.
   const producer = {
     "producer-id": randomId(),
@@ -22,14 +19,9 @@ export async function claim(stream: Lifecycle, rank: string, call: Call): Promis
     "producer-seq": "0",
     "producer-transient": "true",
   };
-  try {
-    const reply = await stream.request("POST", { ...producer, "stream-claim": "true", "stream-seq": rank }, call);
-    stream.firstSeq = rank + STAGES.firstAppend;
-    return reply;
-  } catch (error) {
-    if (hasCode(error, ...UNSUPPORTED)) return undefined;
-    throw error;
-  }
+  const reply = await stream.request("POST", { ...producer, "stream-claim": "true", "stream-seq": rank }, call);
+  stream.firstSeq = rank + STAGES.firstAppend;
+  return reply;
 }
 
 /**
@@ -42,7 +34,7 @@ export async function readLastSeq(stream: Lifecycle, call: Call): Promise<string
     () => "",
     (error: unknown) => {
       const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
-      if (!hasCode(cause, "stream_seq_conflict", "precondition_failed", ...UNSUPPORTED)) throw error;
+      if (!hasCode(cause, "stream_seq_conflict", "precondition_failed")) throw error;
       return lastSeqOf(cause);
     },
   );
@@ -62,8 +54,8 @@ export async function own(
 ): Promise<Ending | undefined> {
   try {
     await stream.create(contentType, create, call);
-    const headers = (await claim(stream, PLAIN_RANK, call))?.headers;
-    if (headers && ("stream-closed" in headers || stream.hasData(headers["stream-next-offset"]!))) throw stream.taken();
+    const { headers } = await claim(stream, PLAIN_RANK, call);
+    if ("stream-closed" in headers || stream.hasData(headers["stream-next-offset"]!)) throw stream.taken();
     return undefined;
   } catch (error) {
     if (hasCode(error, "stream_seq_conflict")) throw stream.taken();

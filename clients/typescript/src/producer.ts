@@ -1,12 +1,11 @@
 // Appends with the headers of a short-lived producer, which make a repetition harmless.
 import { hasCode, HoldfastError, unknownOutcome } from "./error.js";
 import { sendClose } from "./lifecycle.js";
-import { type Fields, headersOf, type Reply } from "./plain.js";
+import { type Fields, headersOf } from "./plain.js";
 import { isFromCluster, mayHaveExecuted } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
 
 const TRANSIENT = "producer-transient";
-const UPGRADE_RETRY_MS = 60_000;
 
 /** One append, across all of its attempts. */
 export interface Append {
@@ -18,7 +17,7 @@ export interface Append {
 }
 
 /** Sends an append, with the result of `headers` added to each attempt. */
-type Transmit<R> = (headers: () => Fields, retries: Pick<Call, "needsUpgrade" | "onRetry">) => Promise<Result<R>>;
+type Transmit<R> = (headers: () => Fields, onRetry: Call["onRetry"]) => Promise<Result<R>>;
 
 /** `crypto.randomUUID` is missing on pages without TLS, and all of `crypto` in React Native. */
 export function randomId(): string {
@@ -27,16 +26,10 @@ export function randomId(): string {
   return Array.from(random, (word) => word.toString(36)).join("-");
 }
 
-/** Whether `Stream-Next-Offset` is the end of the append. The duplicate of an ordinary producer gets the tail. */
-export function hasExactOffset({ status, headers }: Reply): boolean {
-  return status === 200 || TRANSIENT in headers;
-}
-
 export class Producers {
   readonly #transport: Transport;
-  /** Plain appends reuse ids, because a cluster that is not upgraded remembers each for a week. */
+  /** Plain appends reuse ids, so that a stream has few producers to remember. */
   readonly #idle: Append[] = [];
-  #transientAt = 0;
 
   constructor(transport: Transport) {
     this.#transport = transport;
@@ -44,7 +37,6 @@ export class Producers {
 
   /** After any error but `outcome_unknown`, the append is not in the stream. */
   async send<R>(path: string, append: Append, transmit: Transmit<R>): Promise<Result<R>> {
-    const isTransient = this.#transientAt === 0 || performance.now() >= this.#transientAt;
     const headers = () => {
       const now = Date.now();
       append.firstSentAt ??= now;
@@ -53,20 +45,16 @@ export class Producers {
         "producer-id": append.id,
         "producer-epoch": String(append.epoch),
         "producer-seq": String(append.seq),
-        "producer-transient": isTransient ? "true" : undefined,
-        "producer-retry-age": isTransient && append.mayBeStored ? String(ageSeconds) : undefined,
+        [TRANSIENT]: "true",
+        "producer-retry-age": append.mayBeStored ? String(ageSeconds) : undefined,
       };
     };
     const onRetry = (error: HoldfastError) => {
       append.mayBeStored ||= mayHaveExecuted(error);
     };
-    const result = await transmit(headers, { needsUpgrade: isTransient, onRetry });
+    const result = await transmit(headers, onRetry);
     const { error } = result;
     if (!error) return result;
-    if (isTransient && error.code === "upgrade_unfinished") {
-      this.#transientAt = performance.now() + UPGRADE_RETRY_MS;
-      return this.send(path, append, transmit);
-    }
     if (append.mayBeStored && !isConclusive(error)) return { error: unknownOutcome(`POST ${path}`, error) };
     return error.code === "insufficient_scope" ? { error: asForbidden(error) } : result;
   }
@@ -88,13 +76,13 @@ export class Producers {
 
   /** Sends a request of the official client as this append. */
   async sendRequest(path: string, append: Append, call: Call): Promise<Result> {
-    const result = await this.send(path, append, (fields, retries) => {
+    const result = await this.send(path, append, (fields, onRetry) => {
       const headers = new Headers(call.init?.headers);
       // With this header, the transport knows that it may repeat the request.
       headers.set("producer-id", append.id);
       const amend: Call["amend"] = (request) =>
         headersOf(fields()).forEach((value, name) => request.headers.set(name, value));
-      return this.#transport.send(path, { ...call, ...retries, init: { ...call.init, headers }, amend });
+      return this.#transport.send(path, { ...call, onRetry, init: { ...call.init, headers }, amend });
     });
     const { response, error } = result;
     if (error?.status === 403) {

@@ -1,5 +1,5 @@
 // The options and the state of one call of `respond()`, with or without a job.
-import type { HandlerContext } from "./job.js";
+import type { Job } from "./job.js";
 import type { CreateOptions } from "./lifecycle.js";
 import type { Pump } from "./source.js";
 import type { Call } from "./transport.js";
@@ -22,7 +22,7 @@ export interface RespondOptions extends Omit<CreateOptions, "exclusive"> {
   /**
    * The context of the handler. A failure then leaves the stream open, and the retry of the job replaces the output.
    */
-  job?: HandlerContext;
+  job?: Job;
   /**
    * With `job`: the most attempts of this response, after which it closes as `failed`. Default: 5. At most the
    * subscription's `max_attempts`.

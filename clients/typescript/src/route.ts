@@ -1,4 +1,4 @@
-// Learns whether `POST /v1/append` works, which an older server or a proxy may reject in any way.
+// Learns whether `POST /v1/append` works, which a proxy may reject in any way.
 // A failure alone proves nothing, because an outage looks the same. It counts if a single request then gets through.
 
 const STRIKES_MAX = 3;

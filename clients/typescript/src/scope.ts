@@ -5,8 +5,8 @@ import type { JobAddress } from "./seq.js";
 /** What the jobs of one stream in a wake share. */
 export interface JobOrigin {
   address: JobAddress;
-  /** Returns a rank above those of all earlier responses of the subscription, or nothing with an older cluster. */
-  nextRank: () => string | undefined;
+  /** Returns a rank above those of all earlier responses of the subscription. */
+  nextRank: () => string;
   /** That of the subscription. */
   maxAttempts: number;
   /** Makes the server count a death of this process as a failure of the job. */

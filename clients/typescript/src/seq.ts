@@ -3,8 +3,8 @@
 //     FENCE.INDEX.NUMBER.SUBSCRIPTION:STREAM;STAGE
 //
 // `FENCE.INDEX` is the rank, which orders the attempts. `NUMBER` counts them, and the names identify the job.
-// Version 0.5.0 writes and reads only the rank, so its attempts and these fence each other. The Python package has the
-// same format.
+// A stored response may have only the rank, if a package of 0.5.0 has written it. The Python package has the same
+// format.
 
 /** Where a job comes from. */
 export interface JobAddress {
@@ -26,7 +26,7 @@ export const STAGES = {
 /** What the last `Stream-Seq` of a response says about its last attempt. */
 export interface LastAttempt {
   rank: string;
-  /** The attempts so far. It is 0 after one of version 0.5.0. */
+  /** The attempts so far. It is 0 if the `Stream-Seq` has only a rank. */
   count: number;
   job?: JobAddress;
   /** In the stage `delayed`: the generation of its wake. */

@@ -123,7 +123,7 @@ export class Subscription {
   }
 
   #request(method: string, route: string, json?: object): Promise<Response> {
-    const call = { idempotent: true, needsUpgrade: true, persistent: true, retryMs: this.#transport.retryMs };
+    const call = { idempotent: true, persistent: true, retryMs: this.#transport.retryMs };
     return this.#transport.request(this.#path + route, { ...call, init: { method }, json, signal: this.#signal });
   }
 }

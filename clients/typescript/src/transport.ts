@@ -149,7 +149,7 @@ export class Transport {
       isTokenRenewed = false;
       const isPage = persistent && isProxyPage(error);
       const outcome = isPage ? "unknown" : outcomeOf(error);
-      if (outcome === "permanent" || (call.needsUpgrade && error.code === "upgrade_unfinished")) return result;
+      if (outcome === "permanent") return result;
       mayBeExecuted ||= outcome === "unknown" && !isRead(method) && !call.idempotent;
 
       // Another node is tried at once, unless all have failed or the node is not the cause.

@@ -1,5 +1,4 @@
-// Timers and abort signals. `AbortSignal.any` is avoided: in Node.js 20, a long-lived signal retains an entry for each
-// use of it.
+// Timers and abort signals. React Native has no `AbortSignal.any`, and before 0.86 no `Promise.withResolvers`.
 
 /**
  * An `AbortController` and its signal in one, for the paths that every token takes. In Node.js, it takes microseconds

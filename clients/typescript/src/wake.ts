@@ -1,7 +1,7 @@
 // Reads the pending messages of a wake, and passes them to a handler. Workers and webhook receivers share this.
 import { DELETED, hasCode, messageOf, requirePositive } from "./error.js";
 import { isTimeout } from "./interruption.js";
-import { type Failure, failureOf, type HandlerContext, type Job, runJob, SCOPE } from "./job.js";
+import { type Failure, failureOf, type Job, runJob, SCOPE } from "./job.js";
 import type { Lease, Wake, WakeStream } from "./lease.js";
 import { AS_MESSAGES, type CloseReason, closeReasonOf, type Message } from "./message.js";
 import { query, streamPath } from "./paths.js";
@@ -10,10 +10,7 @@ import type { Transport } from "./transport.js";
 import { afterAbort, GRACE_MS, onAbort, sleep } from "./waiting.js";
 
 /** Handles one message of a JSON stream. If it throws, the message is delivered again after a backoff. */
-export type Handler<T = unknown> = (message: Message<T>, context: HandlerContext) => unknown;
-
-/** A `Handler` whose context has the exact types. */
-export type JobHandler<T> = (message: Message<T>, job: Job) => unknown;
+export type Handler<T = unknown> = (message: Message<T>, job: Job) => unknown;
 
 /** `stream` is absent if the error concerns a whole wake. */
 export type ErrorListener = (error: unknown, stream?: string) => void;
@@ -24,14 +21,14 @@ export interface HandlingOptions {
   /** How long a wake starts further messages before other streams get a turn. Default: the lease, at most 5,000. */
   turnMs?: number;
   /** With `wake_on_close`: handles the close of a stream after its last message, and is retried as a handler is. */
-  onClose?: (close: { closeReason: CloseReason }, context: HandlerContext) => unknown;
+  onClose?: (close: { closeReason: CloseReason }, job: Job) => unknown;
   /** Called when a handler or a read fails, messages were trimmed, or the lease is lost. Default: `console.error`. */
   onError?: ErrorListener;
 }
 
 interface Handling<T> extends HandlingOptions {
   subscription: string;
-  handler: JobHandler<T>;
+  handler: Handler<T>;
   lease: Lease;
   /** Ends the wake after the current message. */
   shutdown?: AbortSignal;
@@ -94,7 +91,6 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
   let hasProgress = false;
   let responses = 0;
   const nextRank = () => {
-    if (!wake.fence) return undefined;
     const index = String(responses).padStart(6, "0");
     responses++;
     return `${wake.fence}.${index}`;
@@ -105,8 +101,7 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
     onAbort(signal, (reason) => reads.abort(reason)),
     afterAbort(shutdown, GRACE_MS, () => reads.abort()),
   ];
-  // Older nodes count a wake without progress as a failure, so a shutdown takes effect only after a message.
-  const isStopped = () => reads.signal.aborted || (hasProgress && shutdown?.aborted);
+  const isStopped = () => reads.signal.aborted || shutdown?.aborted;
   const failedJobs = new Map<string, { scope: Scope; stage: Suspension }>();
 
   async function takeTurn(pending: WakeStream, shareMs: number): Promise<Failure | "finished" | "unfinished"> {
@@ -184,11 +179,11 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
     for (const [index, pending] of streams.entries()) {
       const shareMs = (endAt - performance.now()) / (streams.length - index);
       const result = isStopped() ? "unfinished" : await takeTurn(pending, shareMs);
-      if (typeof result === "object") handled.failed.push(lease.supported(result));
+      if (typeof result === "object") handled.failed.push(result);
       if (result !== "unfinished") continue;
       // Otherwise the server would count an attempt, or acknowledge a close that was not handled.
-      const isReported = lease.isUpgraded && isStopped() && (!hasProgress || pending.closed);
-      (isReported ? handled.failed : handled.unfinished).push(lease.supported(interruptionOf(pending.path)));
+      const isReported = isStopped() && (!hasProgress || pending.closed);
+      (isReported ? handled.failed : handled.unfinished).push(interruptionOf(pending.path));
     }
     await Promise.all(handled.failed.map(suspend));
   } finally {

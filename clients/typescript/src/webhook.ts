@@ -7,7 +7,7 @@ import { type Ack, Lease, type Wake } from "./lease.js";
 import { subscriptionPath } from "./paths.js";
 import type { Transport } from "./transport.js";
 import { recordUnfinished, takeRepeated } from "./turns.js";
-import { handleWake, type HandlingOptions, type JobHandler, logError, validateHandling } from "./wake.js";
+import { handleWake, type Handler, type HandlingOptions, logError, validateHandling } from "./wake.js";
 import { onAbort, throwIfAborted } from "./waiting.js";
 
 export interface WebhookRequest {
@@ -27,11 +27,7 @@ export interface Webhook extends Wake {
   subscription_id: string;
   callback_url: string;
   callback_token: string;
-  lease_ttl_ms?: number;
-  /** The response may have `acks`. */
-  response_acks?: boolean;
-  /** A callback may have `if_response`. */
-  provisional_results?: boolean;
+  lease_ttl_ms: number;
 }
 
 export interface WebhookOptions extends HandlingOptions {
@@ -81,7 +77,7 @@ export async function verifyWebhook(
 export async function handleWebhook<T>(
   transport: Transport,
   webhook: Webhook,
-  handler: JobHandler<T>,
+  handler: Handler<T>,
   options: WebhookOptions,
 ): Promise<WebhookResult> {
   const { signal, onError = logError } = options;
@@ -90,33 +86,27 @@ export async function handleWebhook<T>(
   const lease = new Lease(transport, subscriptionPath(webhook.subscription_id), "callback", claim);
   const unlink = onAbort(signal, (reason) => lease.abandon(reason));
   try {
-    // Only the response acknowledges, because the receiver may still roll back. For an older node it cannot express a
-    // part of a backlog, so the wake is handled to its end.
+    // Only the response acknowledges, because the receiver may still roll back.
     const isRepeated = takeRepeated(webhook.subscription_id, webhook.streams);
-    const turnMs = isRepeated ? Infinity : (options.turnMs ?? (webhook.response_acks ? undefined : Infinity));
+    const turnMs = isRepeated ? Infinity : options.turnMs;
     const handling = { ...options, subscription: webhook.subscription_id, turnMs, handler, lease };
     const { failed, unfinished } = await handleWake(transport, webhook, handling);
     throwIfAborted(signal);
-    // If the wake is still in flight, the response acknowledges every stream that it does not list.
-    const giveUp = (error: unknown) => {
-      throwIfAborted(signal);
-      onError(error);
-      failed.push(...unfinished);
-    };
-    if (lease.signal.aborted) giveUp(lease.signal.reason);
-    else if (webhook.response_acks) {
-      // With `acks` alone, a receiver that builds its own response would acknowledge the unhandled messages.
-      failed.push(...unfinished);
+    if (lease.signal.aborted) onError(lease.signal.reason);
+    else {
       const names = new Set(unfinished.map(({ stream }) => stream));
       recordUnfinished(
         webhook.subscription_id,
         webhook.streams.filter(({ path }) => names.has(path)),
       );
-    } else if (unfinished.length > 0) await lease.end(failed, signal).catch(giveUp);
+    }
+    // The response acknowledges every stream that it does not list. With `acks` alone, a receiver that builds its own
+    // response would acknowledge the unhandled messages.
+    failed.push(...unfinished);
     const partial = new Set(failed.map(({ stream }) => stream));
-    const acks = webhook.response_acks ? lease.progress.filter(({ stream }) => partial.has(stream)) : [];
+    const acks = lease.progress.filter(({ stream }) => partial.has(stream));
     // A receiver that responds with a fixed `done` would otherwise acknowledge the unhandled messages.
-    if (webhook.provisional_results && (failed.length > 0 || prepared.has(webhook))) {
+    if (failed.length > 0 || prepared.has(webhook)) {
       prepared.add(webhook);
       await lease.prepare(failed, acks, signal).catch((error: unknown) => {
         throwIfAborted(signal);

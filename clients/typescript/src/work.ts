@@ -7,7 +7,7 @@ import { type Claim, Lease } from "./lease.js";
 import { query, streamPath, subscriptionPath } from "./paths.js";
 import { randomId } from "./producer.js";
 import type { Transport } from "./transport.js";
-import { handleWake, type HandlingOptions, type JobHandler, logError, validateHandling } from "./wake.js";
+import { handleWake, type Handler, type HandlingOptions, logError, validateHandling } from "./wake.js";
 import { onAbort, withGrace } from "./waiting.js";
 
 export interface WorkOptions extends HandlingOptions {
@@ -25,7 +25,7 @@ export interface WorkOptions extends HandlingOptions {
 export async function work<T>(
   transport: Transport,
   subscription: string,
-  handler: JobHandler<T>,
+  handler: Handler<T>,
   options: WorkOptions,
 ): Promise<void> {
   const { concurrency = 1, worker = `worker-${Math.random().toString(36).slice(2, 10)}`, onError = logError } = options;

@@ -5,7 +5,7 @@ import { KeepAlive, requestTimeoutMs } from "./keepalive.js";
 import type { CreateOptions, Ending, Lifecycle } from "./lifecycle.js";
 import { type CloseReason, isJson, offsetsBefore } from "./message.js";
 import type { Outbox } from "./outbox.js";
-import { type Append, hasExactOffset, randomId, type Producers } from "./producer.js";
+import { type Append, randomId, type Producers } from "./producer.js";
 import { captureRequest } from "./request_scope.js";
 import type { Call, Transport } from "./transport.js";
 import { Condition, onAbort, Trigger } from "./waiting.js";
@@ -276,7 +276,7 @@ export class Writer<T = unknown> {
     };
     const laterUrgency = this.#awaitedStreak >= AWAITED_STREAK ? "awaited" : undefined;
     const urgency = sent.seq === 0 ? "first" : laterUrgency;
-    const transmit = (fields: () => Fields, { needsUpgrade, onRetry }: Call) => {
+    const transmit = (fields: () => Fields, onRetry: Call["onRetry"]) => {
       const write: Write = {
         target,
         method: "POST",
@@ -286,7 +286,7 @@ export class Writer<T = unknown> {
       };
       const { persistent, interruptible, session } = this.#call;
       const timeoutMs = requestTimeoutMs(transport, target.idleTimeoutMs);
-      return target.send(write, { persistent, interruptible, session, signal, timeoutMs, needsUpgrade, onRetry });
+      return target.send(write, { persistent, interruptible, session, signal, timeoutMs, onRetry });
     };
     for (;;) {
       const wasOldest = this.#inFlight[0] === sent;
@@ -307,7 +307,7 @@ export class Writer<T = unknown> {
     this.#acknowledgedAt = performance.now();
     this.#keepAlive.restart(this.#acknowledgedAt);
     const end = response.headers["stream-next-offset"]!;
-    batch.resolve(batch.count > 1 && hasExactOffset(response) ? offsetsBefore(end) : () => end);
+    batch.resolve(batch.count > 1 ? offsetsBefore(end) : () => end);
     this.#advance();
   }
 
