@@ -64,21 +64,6 @@ def proxied(proxy):
 
 
 @pytest.fixture
-def old_client(proxy, proxied):
-    """A client of what looks like a node of 0.4.0, without claims and requests for many streams."""
-
-    def handle(request):
-        if request.is_batch:
-            return request.reject(404, "route_not_found")
-        del request.headers["stream-claim"]
-        request.path = request.path.replace("&compact=true", "").replace("&errors=inline", "")
-        request.forward()
-
-    proxy.handle = handle
-    return proxied
-
-
-@pytest.fixture
 def name():
     """An unused name for a bucket or a subscription."""
     return uuid.uuid4().hex

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support import sign, state, subscribe, take, until, when
 
-from holdfast import Conflict, Holdfast, Job, NotFound, Park, Unavailable
+from holdfast import Conflict, Holdfast, InvalidRequest, Job, NotFound, Park
 
 
 def job(attempt, **fields):
@@ -178,10 +178,9 @@ def test_output_that_cannot_be_discarded_is_a_named_failure(client, secured, nam
     assert "stream_has_forks" in caplog.text and "forbidden" in caplog.text
 
 
-def test_old_server_is_named(old_client, name):
-    for unsupported in job(1), Job("questions/1", 1, 1):
-        with pytest.raises(Unavailable, match="needs version 0.5.0"):
-            old_client.respond(name, untouched, job=unsupported)
+def test_job_without_a_fence_is_rejected(client, name):
+    with pytest.raises(InvalidRequest, match="no fence"):
+        client.respond(name, untouched, job=Job("questions/1", 1, 1))
 
 
 @pytest.mark.parametrize("content_type", ["text/plain", "application/json"])

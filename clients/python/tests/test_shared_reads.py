@@ -70,7 +70,7 @@ async def test_paused_loop_neither_stalls_another_nor_buffers_its_stream(aclient
 
 
 @pytest.mark.parametrize("how", ["hangs", "fails"])
-async def test_stream_that_an_old_server_cannot_read_stalls_no_other(proxy, client, name, how):
+async def test_stream_that_blocks_its_request_stalls_no_other(proxy, client, name, how):
     healed = threading.Event()
 
     def handle(request):

@@ -30,11 +30,13 @@ def test_shared_chunks(client, name, row):
     assert outcome == client.stream(name).info().close_reason == row["closeReason"]
 
 
-def test_shared_values_are_the_same_in_compact_items_and_envelopes(client, old_client, stream):
+def test_shared_values_are_the_same_in_compact_items_and_envelopes(client, stream):
     for row in TABLE["values"]:
         post(client, stream, row["json"])
     assert repr(stream.read()) == repr([json.loads(row["json"]) for row in TABLE["values"]])
-    assert client.read(stream.name) == old_client.read(stream.name)
+    with client.history(stream.name, last=0) as history:
+        next(history)
+        assert history.older(len(TABLE["values"])) == client.read(stream.name)
 
 
 def test_shared_values_can_be_written_again(client, stream):

@@ -99,7 +99,7 @@ def test_writer_does_not_continue_in_a_recreated_stream(stream):
 @pytest.mark.parametrize(
     "rejection", [(409, "producer_seq_conflict", ("producer-expected-seq", "0")), (503, "upgrade_unfinished")]
 )
-def test_writer_continues_if_forgotten_or_not_supported(proxy, proxied, stream, rejection):
+def test_writer_continues_if_forgotten_or_cluster_is_starting(proxy, proxied, stream, rejection):
     with proxied.stream(stream.name).writer() as writer:
         writer.append(1).result()
         proxy.script(lambda request: request.reject(*rejection), when=is_append)
@@ -250,34 +250,6 @@ def test_only_one_of_two_responses_is_stored(client, name):
         assert sorted(threads.map(respond, "ab")) == ["complete", "stream_exists"]
     assert respond("c") == "stream_exists"
     assert client.stream(name).read() in (["aa"], ["bb"])
-
-
-@pytest.mark.parametrize("is_closed", [False, True])
-@pytest.mark.parametrize("chunks", [["b"], [], None])
-def test_without_claims_a_faster_response_stays_intact(old_client, name, is_closed, chunks):
-    client = old_client
-    has_lost, faster = threading.Event(), []
-
-    def first():
-        yield "a"
-        if not is_closed:
-            has_lost.wait()
-        yield "a"
-
-    def overtaken():
-        faster.append(threads.submit(client.respond, name, first()))
-        until(faster[0].done if is_closed else client.stream(name).read)
-        if chunks is None:
-            raise LookupError
-        yield from chunks
-
-    with ThreadPoolExecutor() as threads:
-        error = threads.submit(client.respond, name, overtaken()).exception()
-        has_lost.set()
-    expected = LookupError if chunks is None else "stream_exists"
-    # A keep-alive may report the close before the source raises.
-    assert getattr(error, "code", type(error)) in ({expected, "stream_exists"} if is_closed else {expected})
-    assert (faster[0].result().close_reason, client.stream(name).read()) == ("complete", ["aa"])
 
 
 @pytest.mark.parametrize("chunks", [["b"], []])

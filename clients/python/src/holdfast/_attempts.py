@@ -27,7 +27,6 @@ from ._errors import (
     NotFound,
     Park,
     StreamClosed,
-    Unavailable,
     require,
 )
 from ._job import Job
@@ -36,7 +35,7 @@ from ._respond import Response
 from ._runtime import Coro, Interrupted, log, until
 from ._seq import CLOSE, FIRST_APPEND, LastAttempt, claim_seq_of, fence_of, last_attempt_of
 from ._wire import QUALIFIED
-from ._writes import CLOSED_AS_FAILED, UNSUPPORTED, Ending, Target, ending_of
+from ._writes import CLOSED_AS_FAILED, Ending, Target, ending_of
 
 DEFAULT_MAX_ATTEMPTS = 5
 # The codes with which a write fails once a later attempt has the stream. No attempt causes `stream_gone`.
@@ -46,10 +45,6 @@ _MAX_POLL_INTERVAL = 1
 _INVALID_CREATION = (400, 404, 409, 410, 412)
 
 
-def _unsupported() -> Unavailable:
-    return Unavailable("upgrade_unfinished", "respond() with a job needs version 0.5.0 on all nodes")
-
-
 class JobAttempt:
     def __init__(self, response: Response, job: Job, max_attempts: int | None) -> None:
         require(isinstance(job, Job), f"job must be the second argument of the handler, not {type(job).__name__}")
@@ -57,8 +52,8 @@ class JobAttempt:
         self._target = response.target
         self._job = job
         self.number = job.attempt
-        """It rises once the count of the response is known. The job's own count is a lower bound, which covers the
-        attempts of version 0.5.0, failures without a stream, and a death between a discard and the next claim."""
+        """It rises once the count of the response is known. The job's own count is a lower bound, which covers
+        failures without a stream, and a death between a discard and the next claim."""
         self.has_unusable_name = False
         self._max_attempts = DEFAULT_MAX_ATTEMPTS if max_attempts is None else max_attempts
         self._rank = f"{job.fence}.{next(job._state.responses):06}"
@@ -75,8 +70,7 @@ class JobAttempt:
         with self._job._state.track(self._target.name, self):
             limit = self._max_attempts
             require(isinstance(limit, int) and limit > 0, f"max_attempts must be a positive integer, not {limit!r}")
-            if not self._job.fence:
-                raise _unsupported()
+            require(self._job.fence, "job must be the second argument of the handler; this one has no fence")
             self._max_attempts = min(limit, self._job.max_attempts or limit)
             return await self._run()
 
@@ -156,7 +150,7 @@ class JobAttempt:
             try:
                 is_usable, last = await self._create()
                 self._count(last)
-                # The job may have spent its attempts before this call, as during an upgrade. The model then gets one.
+                # The job may have spent its attempts before this call. The model then gets one.
                 is_exhausted = last is not None and self.number > self._max_attempts
                 self._seq = claim_seq_of(self._rank, self.number, self._job._state.address)
                 claimed = await self._target.transport.write(self._target.claim(self._seq, FOREVER))
@@ -167,8 +161,6 @@ class JobAttempt:
                 if obstacle := await self._discard():
                     return obstacle
             except HoldfastError as error:
-                if error.code in UNSUPPORTED:
-                    raise _unsupported() from error
                 if error.code == "stream_seq_conflict":
                     # A repeated webhook has the same claim, whose owner must not be fenced by a later stage.
                     self._seq = None

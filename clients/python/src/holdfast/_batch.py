@@ -64,7 +64,7 @@ def parse_results(lines: bytes, items: Sequence[T]) -> Iterator[tuple[T, Reply |
 
 
 class Support:
-    """Learns from responses whether the route can be used. An old server, or a proxy, may reject it in any way."""
+    """Learns from responses whether the route can be used. A proxy may reject it in any way."""
 
     def __init__(self) -> None:
         self.max_bytes = _MAX_BYTES

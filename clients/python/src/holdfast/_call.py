@@ -18,7 +18,7 @@ from ._wire import EVENT_STREAM, is_json, media_type
 
 FOREVER = math.inf
 _NOT_CONNECTED = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, aiohttp.ClientHttpProxyError)
-_LASTING = ("quota_exceeded", "disk_full", "not_implemented", "upgrade_unfinished", "client_overloaded")
+_LASTING = ("quota_exceeded", "disk_full", "not_implemented", "client_overloaded")
 
 
 @dataclass(slots=True, eq=False)

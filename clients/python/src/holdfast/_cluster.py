@@ -47,7 +47,6 @@ class Cluster:
         self.settings = settings
         self.tokens = tokens
         self.poll_until = FOREVER if settings.poll else 0.0
-        self.ordinary_producers_until = 0.0
         self.are_urls_confirmed = settings.wait_for_cluster
         self._warned_at: dict[str, float] = {}
         self.forget_connections()
@@ -84,7 +83,7 @@ class Cluster:
         except HoldfastError as error:
             # These rejections also apply to every earlier attempt.
             is_definite = error.status in (400, 409, 413) and error.code != UNEXPECTED_RESPONSE
-            if call.author and call.may_be_executed and not is_definite and error.code != "upgrade_unfinished":
+            if call.author and call.may_be_executed and not is_definite:
                 raise unknown_outcome(call.path, error) from error
             raise
 

@@ -26,7 +26,6 @@ _POLL_PERIOD = 60
 # A response without progress that ends earlier than this has failed.
 _MIN_LIFETIME = 1
 _FAILURES_BEFORE_WARNING = 5
-# An old server ignores `compact` and `errors`.
 _QUERY = {**AS_MESSAGES, "compact": "true", "errors": "inline"}
 
 
@@ -125,11 +124,6 @@ class Events:
                 request.result()
             if is_behind and not is_streaming:
                 raise Stalled
-        except InvalidRequest as error:
-            if error.code != "bad_follow" or mode != "long-poll":
-                raise
-            # A node of 0.3.0 cannot be polled.
-            self._cluster.poll_until = 0
         finally:
             await cancel(request)
 

@@ -117,9 +117,6 @@ class _Feed:
             while True:
                 self._has_progress = False
                 await self.events.read(is_behind=lambda: bool(self._behind))
-                if self._behind and time.monotonic() - self.created_at >= STALL_TIMEOUT:
-                    # An old server ends the response for a stream that it cannot read.
-                    raise Stalled
                 await self.events.pause(self._has_progress)
                 await asyncio.sleep(_spacing(len(self.streams)))
         except Stalled:

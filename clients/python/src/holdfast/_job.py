@@ -126,7 +126,7 @@ class Job:
     cancelled: threading.Event = field(default_factory=lambda: threading.Event())  # gevent may replace the class.
     """Is set when the handler must stop, because another worker may get the message."""
     fence: str | None = None
-    """Sorts after that of every earlier wake, also if the subscription was recreated. It needs version 0.5.0."""
+    """Sorts after that of every earlier wake, also if the subscription was recreated."""
     max_attempts: int | None = None
     """That of the subscription."""
     _state: JobState = field(default_factory=JobState, repr=False, compare=False)

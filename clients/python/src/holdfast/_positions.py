@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, TypedDict
 
 from ._errors import require
-from ._wire import Message, byte_offset, compact_messages, incarnation_of, messages_of, stream_path
+from ._wire import Message, byte_offset, compact_messages, incarnation_of, stream_path
 
 # An item of an event of `POST /v1/follow`.
 Item = dict[str, Any]
@@ -171,12 +171,12 @@ class Positions:
 
 
 def _messages(item: Item) -> list[Message]:
-    data = item.get("data") or []
+    data = item.get("data")
     end = item["streamNextOffset"]
     if "state" in item:
         return [Message(value, end, end) for value in item["state"]]
+    if not data:
+        return []
     if "sizes" in item:
         return compact_messages(item["offset"], data, item["sizes"], item["times"])
-    if isinstance(data, list):
-        return messages_of(data)
     return [Message(base64.b64decode(data) if item.get("encoding") == "base64" else data, item["offset"], end)]

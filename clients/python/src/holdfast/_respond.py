@@ -11,7 +11,7 @@ from ._runtime import Interrupted, application_loop, call_back, log, until
 from ._source import Copier
 from ._wire import byte_offset, encode, is_json, well_formed
 from ._writer import Pipeline
-from ._writes import UNSUPPORTED, Ending, Target, ending_of
+from ._writes import Ending, Target, ending_of
 
 # While the source is silent, only a keep-alive reveals a close.
 _KEEP_ALIVE_INTERVAL = 1
@@ -187,14 +187,10 @@ class SingleAttempt:
         except HoldfastError as error:
             if error.code == "stream_seq_conflict":
                 raise self._exists from error
-            if error.code not in UNSUPPORTED:
-                raise
-            # An old cluster decides at the first append instead.
-            self._seq = _RANK
-        else:
-            if self._response.has_data(claimed.headers["stream-next-offset"]):
-                raise self._exists
-            self._seq = _RANK + "+"
+            raise
+        if self._response.has_data(claimed.headers["stream-next-offset"]):
+            raise self._exists
+        self._seq = _RANK + "+"
         return self._seq
 
     async def _abort(self, claim: Call | None, reason: str, extra_time: float = 0) -> None:

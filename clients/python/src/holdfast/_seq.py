@@ -2,9 +2,8 @@
 
     FENCE.INDEX.NUMBER.SUBSCRIPTION:STREAM;STAGE
 
-`FENCE.INDEX` is the rank, which orders the attempts. `NUMBER` counts them, and the names identify the job. Version
-0.5.0 writes and reads only the rank, so its attempts and these fence each other. The TypeScript package has the same
-format.
+`FENCE.INDEX` is the rank, which orders the attempts. `NUMBER` counts them, and the names identify the job. A stored
+response may have only the rank, if a package of 0.5.0 has written it. The TypeScript package has the same format.
 """
 
 import re
@@ -40,7 +39,7 @@ class LastAttempt:
 
     rank: str
     count: int
-    """The attempts so far. It is 0 after one of version 0.5.0."""
+    """The attempts so far. It is 0 if the `Stream-Seq` has only a rank."""
     job: JobAddress | None
     delaying_wake: int | None
     """In the stage `DELAYED`: the generation of its wake."""

@@ -63,7 +63,6 @@ class Handling:
     on_close: CloseHandler | None
     timeout: float | None
     turn: float | None
-    """`None` is the default of a webhook, which depends on the server."""
     is_stopping: Callable[[], bool] = lambda: False
     acknowledges: bool = True
     """Whether requests save the progress. Otherwise only the response to the webhook does."""
@@ -84,15 +83,9 @@ class Wake:
         self._subscription = unquote(subscription_path.rpartition("/")[2])
         self._is_webhook = "callback_token" in wake
         self._path = f"{subscription_path}/{'callback' if self._is_webhook else 'ack'}"
-        # The webhooks of 0.3.0 do not state their lease, so assume the shortest.
-        self._lease: float = wake.get("lease_ttl_ms", 1000) / 1000
+        self._lease: float = wake["lease_ttl_ms"] / 1000
         self._unfinished = {stream["path"]: stream for stream in wake["streams"] if stream["has_pending"]}
-        # A cluster that is not fully upgraded rejects `access_token`, `park` and `interrupted`.
-        self._is_upgraded = any("attempt" in stream for stream in wake["streams"])
-        self._has_response_acks = bool(wake.get("response_acks"))
-        # Before 0.5.0, the response to a webhook cannot acknowledge a part of a stream.
-        default_turn = DEFAULT_TURN if self._has_response_acks or handling.acknowledges else FOREVER
-        self._turn = default_turn if handling.turn is None else handling.turn
+        self._turn = DEFAULT_TURN if handling.turn is None else handling.turn
         if take_repeated(self._path, self._unfinished.values()):
             self._turn = FOREVER
         self._progress: dict[str, str] = {}
@@ -129,7 +122,7 @@ class Wake:
         # With `acks` alone, a receiver that builds its own response would acknowledge the unhandled messages.
         response = {"done": True, "failed": [self._failure(name) for name in self._unfinished]}
         acks = [{"stream": name, "offset": at} for name, at in self._progress.items() if name in self._unfinished]
-        if acks and self._has_response_acks:
+        if acks:
             response["acks"] = acks
         if len(json.dumps(response)) > _MAX_RESPONSE_BYTES:
             # The errors are in the log. If it is still too long, the wake fails, and the next has fewer streams.
@@ -170,7 +163,7 @@ class Wake:
                 elif isinstance(error, InvalidRequest):
                     self._fail(name, error)
                 else:
-                    self._fail(name, error, **self._flag("interrupted"))
+                    self._fail(name, error, interrupted=True)
             except ValueError as error:
                 # A proxy has altered the page.
                 self._fail(name, error)
@@ -231,7 +224,7 @@ class Wake:
             stream,
             wake["generation"],
             attempt,
-            fence=wake.get("fence"),
+            fence=wake["fence"],
             max_attempts=wake.get("max_attempts"),
             _state=state,
         )
@@ -242,7 +235,7 @@ class Wake:
         except RetryLater as error:
             self._fail(stream, error, delay_ms=round(error.delay * 1000))
         except Park as error:
-            self._fail(stream, error, **self._flag("park"))
+            self._fail(stream, error, park=True)
         except Exception as error:  # noqa: BLE001
             self._fail(stream, error)
         return stream not in self._failures
@@ -264,9 +257,6 @@ class Wake:
         finally:
             await cancel(task)
 
-    def _flag(self, name: str) -> dict[str, bool]:
-        return {name: True} if self._is_upgraded else {}
-
     def _fail(self, stream: str, error: Exception, **fields: object) -> None:
         text = str(error) if isinstance(error, HoldfastError) else f"{type(error).__name__}: {error}"
         text = text.encode(errors="replace")[:_ERROR_BYTES].decode(errors="ignore")
@@ -275,7 +265,7 @@ class Wake:
         report("a job of %r failed", stream, exc_info=error)
 
     def _failure(self, stream: str) -> dict[str, Any]:
-        return self._failures.get(stream) or {"stream": stream, "delay_ms": 0, **self._flag("interrupted")}
+        return self._failures.get(stream) or {"stream": stream, "delay_ms": 0, "interrupted": True}
 
     async def _renew(self) -> None:
         renewed_at = time.monotonic()
@@ -307,16 +297,14 @@ class Wake:
             log.warning("wake %d was not acknowledged before the worker stopped", self._wake["generation"])
 
     async def _end(self) -> None:
-        # Only its response acknowledges a webhook, because the receiver may still roll back. The exception is an old
-        # server, with which a receiver that has asked for turns would never advance.
-        saves_turn = not self._has_response_acks and self._turn != FOREVER and self._unfinished and not self._failures
-        if self._handling.acknowledges or saves_turn:
-            interrupted = [name for name in self._unfinished if self._is_upgraded and not self._has_had_its_turn(name)]
+        if self._handling.acknowledges:
+            interrupted = [name for name in self._unfinished if not self._has_had_its_turn(name)]
             failed = [self._failure(name) for name in {*self._failures, *interrupted}]
             # A lease that has expired by the local clock may have been renewed by a request whose response was lost.
             await self._report({"done": True, "failed": failed}, self._lease)
-        elif self._wake.get("provisional_results"):
-            # For a receiver that responds first, or with another body. Retries must leave time for the response.
+        else:
+            # Only its response acknowledges a webhook, because the receiver may still roll back. This is for a
+            # receiver that responds first, or with another body. Retries must leave time for the response.
             result = {"acks": [], **self.response(), "if_response": "2xx"}
             interval = self._lease / _RENEWALS_PER_LEASE
             expires_at = time.monotonic() + self._lease + interval
@@ -357,7 +345,7 @@ class Wake:
             timeout=min(self._lease / _RENEWALS_PER_LEASE, self._transport.settings.timeout),
             retry_time=retry_time,
             max_backoff=self._lease / 10,
-            is_anonymous=self._is_webhook or not self._is_upgraded,
+            is_anonymous=self._is_webhook,
             # Its rejection tells the server that an expiry of the lease is not the fault of the streams.
             uses_last_token=True,
             prepare=prepare,

@@ -42,7 +42,6 @@ class _Batch:
     memory_bytes: int = 0
     outcome: str | Exception | None = None
     """The offset that the server has returned, or the error."""
-    has_exact_offset: bool = False
     settled: Promise[None] | None = None
     """Exists only if someone waits, because a future costs more than the rest of an append."""
 
@@ -68,7 +67,7 @@ class Receipt:
         if isinstance(offset, Exception):
             raise offset
         assert offset, "the batch is settled"
-        following = self._batch.stream_bytes - self._end if self._batch.has_exact_offset else 0
+        following = self._batch.stream_bytes - self._end
         return f"{byte_offset(offset) - following:020}~{incarnation_of(offset)}"
 
     def __await__(self) -> Generator[Any, None, str]:
@@ -343,10 +342,8 @@ class Pipeline:
         self.has_stored = True
         self._acknowledged_at = time.monotonic()
         with self._lock:
-            flight = self._flights.popleft()
-            batch = flight.batch
+            batch = self._flights.popleft().batch
             batch.values.clear()
-            batch.has_exact_offset = flight.append.has_exact_offset
             batch.outcome = offset
             self._buffered -= batch.memory_bytes
             if batch is self._last:

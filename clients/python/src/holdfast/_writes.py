@@ -2,7 +2,6 @@
 
 import math
 import re
-import time
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -11,17 +10,13 @@ from urllib.parse import quote
 
 from ._batch import is_item_header
 from ._call import FOREVER, Call, Reply, unknown_outcome
-from ._errors import HoldfastError, StreamClosed, Unavailable, close_reason_of, require
+from ._errors import HoldfastError, StreamClosed, close_reason_of, require
 from ._tokens import Token
 from ._transport import Transport
 from ._wire import JSON, QUALIFIED, encode, is_json, media_type, stream_path
 
-# The codes with which a cluster rejects a keep-alive or a claim that it does not support yet.
-UNSUPPORTED = ("empty_body", "upgrade_unfinished")
 CLOSED_AS_FAILED = {"stream-closed": "true", "stream-close-reason": "failed"}
 _MAX_PRODUCER_ID_BYTES = 256
-# How long a cluster that is not fully upgraded is assumed to stay so.
-_UPGRADE_INTERVAL = 60
 
 
 @dataclass(frozen=True)
@@ -98,8 +93,6 @@ class Target:
         is_idempotent = not any(name.lower().startswith("if-") for name in fields)
         call = self._call("PUT", fields, author=self.author, is_idempotent=is_idempotent, retry_time=retry_time)
         reply = await self.transport.write(call)
-        if idle_timeout and "stream-idle-timeout" not in reply.headers:
-            raise Unavailable("upgrade_unfinished", "the node has ignored idle_timeout, which needs version 0.4.0")
         self.observe(reply)
         return reply
 
@@ -120,26 +113,21 @@ class Target:
         try:
             await self.transport.write(self._call("POST", fields, retry_time=retry_time))
         except HoldfastError as error:
-            if error.code not in ("stream_seq_conflict", "precondition_failed", *UNSUPPORTED):
+            if error.code not in ("stream_seq_conflict", "precondition_failed"):
                 raise
             return str(error.details.get("last", ""))
         raise AssertionError("the condition matches no stream")
 
     async def discard(self) -> None:
-        """Deletes the stream unless it is closed. A claim must have succeeded: an old server would always delete it."""
+        """Deletes the stream unless it is closed."""
         assert self.incarnation, "a repetition must not delete the next incarnation"
         call = self._call("DELETE", {"stream-discard": "true"}, author=self.author, retry_time=FOREVER)
         await self.transport.write(call)
 
     async def keep_alive(self, **options: Any) -> None:
-        try:
-            call = self._call("POST", {"stream-keep-alive": "true"}, **options)
-            reply = await self.transport.write(call)
-            self.observe(reply)
-        except HoldfastError as error:
-            # A cluster without keep-alives has no idle timeouts either.
-            if error.code not in UNSUPPORTED:
-                raise
+        call = self._call("POST", {"stream-keep-alive": "true"}, **options)
+        reply = await self.transport.write(call)
+        self.observe(reply)
 
     async def close(self, reason: str, retry_time: float | None = None, seq: str | None = None) -> Ending:
         """The first close wins, so the result may have another reason."""
@@ -159,7 +147,7 @@ class Target:
 class Append:
     """An append of a transient producer, which is stored once however often it is sent."""
 
-    __slots__ = ("_first_sent_at", "_target", "call", "has_exact_offset")
+    __slots__ = ("_first_sent_at", "_target", "call")
 
     def __init__(self, target: Target, body: bytes, producer: str, number: int, seq: str | None) -> None:
         headers = {
@@ -178,7 +166,6 @@ class Append:
         self.call = Call(
             "POST", target.path, QUALIFIED, headers, body, stream, target.author, self._prepare, target.timeout
         )
-        self.has_exact_offset = False
         self._target = target
         self._first_sent_at = 0.0
 
@@ -186,7 +173,7 @@ class Append:
         """Whether a stored append has the request that the next one of its producer needs, except for `reuse`."""
         call = self.call
         headers = self.call.headers
-        is_usual = "stream-incarnation" in headers and "producer-transient" in headers and "stream-seq" not in headers
+        is_usual = "stream-incarnation" in headers and "stream-seq" not in headers
         return is_usual and "producer-retry-age" not in headers and not call.may_be_executed
 
     def reuse(self, body: bytes, number: int) -> None:
@@ -199,13 +186,9 @@ class Append:
         self._first_sent_at = 0.0
 
     def _prepare(self, _: Token) -> None:
-        headers = self.call.headers
         now = self.call.sent_at
-        if now < self._target.transport.cluster.ordinary_producers_until:
-            headers.pop("producer-transient", None)
-            headers.pop("producer-retry-age", None)
-        elif self._first_sent_at and "producer-transient" in headers:
-            headers["producer-retry-age"] = str(math.ceil(now - self._first_sent_at))
+        if self._first_sent_at:
+            self.call.headers["producer-retry-age"] = str(math.ceil(now - self._first_sent_at))
         self._first_sent_at = self._first_sent_at or now
 
     async def send(self, retry_time: float | None = None, failure: Exception | None = None) -> str:
@@ -217,9 +200,6 @@ class Append:
             reply = await target.transport.write(call, failure)
             return self.accept(reply)
         except HoldfastError as error:
-            if error.code == "upgrade_unfinished" and "producer-transient" in call.headers:
-                target.transport.cluster.ordinary_producers_until = time.monotonic() + _UPGRADE_INTERVAL
-                return await self.send(retry_time)
             # A closed stream acknowledges the duplicates of transient producers only.
             may_be_duplicate = isinstance(error, StreamClosed) and "producer-transient" not in error.headers
             if (may_be_duplicate and call.may_be_executed) or error.code == "producer_forgotten":
@@ -232,6 +212,4 @@ class Append:
         self.call.prepare = None
         self.call.body = b""
         self._target.observe(reply)
-        # The duplicate of an ordinary producer gets the current tail.
-        self.has_exact_offset = reply.status == 200 or "producer-transient" in reply.headers
         return reply.headers["stream-next-offset"]

@@ -14,7 +14,7 @@ WAKE = {
     "generation": 1,
     "callback_token": "token",
     "lease_ttl_ms": 600_000,
-    "provisional_results": True,
+    "fence": "f" * 41,
     "streams": [{"path": "a/b", "has_pending": True, "acked_offset": START, "tail_offset": TAIL}],
 }
 
