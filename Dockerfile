@@ -9,7 +9,7 @@ COPY . .
 ARG LTO=1
 RUN binary=$(ci/serve --build-only) && install --strip "$binary" /usr/bin/holdfast && rm -rf target
 
-FROM docker.io/library/debian:12-slim
+FROM docker.io/library/debian:13-slim
 # Certificates are for S3 over HTTPS.
 RUN apt-get update && \
     apt-get install --yes --no-install-recommends ca-certificates libstdc++6 && \
