@@ -74,9 +74,7 @@ impl Subscriptions {
         if let Delivery::Webhook { url } = &create.config.delivery {
             self.sender.check_url(url)?;
         }
-        if has_default_fork_start {
-            triggers.skips_inherited = self.skips_inherited_by_default(id, deadline).await?;
-        }
+        triggers.skips_inherited |= has_default_fork_start;
         if create.config.is_webhook() {
             // The first key is created now, when a failure has no effect yet.
             self.keys.kid(deadline).await?;
@@ -86,17 +84,18 @@ impl Subscriptions {
             is_direct: self.is_direct(&create.base_url),
             owner,
         };
-        let action = Action::Control(match starts_paused {
-            true => ControlAction::CreatePaused(create, limits, origin, triggers),
-            false => ControlAction::Create {
-                create,
-                limits,
-                origin,
-                triggers,
-            },
-        });
         let (incarnation, is_new) = loop {
-            match self.router.act_once(id, action.clone(), deadline).await {
+            let (create, origin) = (create.clone(), origin.clone());
+            let action = Action::Control(match starts_paused {
+                true => ControlAction::CreatePaused(create, limits, origin, triggers),
+                false => ControlAction::Create {
+                    create,
+                    limits,
+                    origin,
+                    triggers,
+                },
+            });
+            match self.router.act_once(id, action, deadline).await {
                 Ok(outcome) => {
                     break expect_outcome!(
                         outcome,
@@ -104,9 +103,17 @@ impl Subscriptions {
                         SubscriptionOutcome::Exists { incarnation } => (incarnation, false),
                     )?;
                 }
+                // One that exists keeps its `fork_start`, so that its creation can be repeated. Reading that first would
+                // cost every creation two round trips.
+                Err(SubscriptionError::Refused(SubscriptionRefusal::AlreadyExists))
+                    if has_default_fork_start && triggers.skips_inherited =>
+                {
+                    triggers.skips_inherited = false;
+                }
                 Err(SubscriptionError::Refused(SubscriptionRefusal::Deleting))
                     if Instant::now() + CLEANUP_TIMEOUT + DELETING_PAUSE < deadline =>
                 {
+                    triggers.skips_inherited |= has_default_fork_start;
                     self.clean_up(id, deadline).await;
                     rt::sleep(DELETING_PAUSE).await;
                 }
@@ -117,19 +124,6 @@ impl Subscriptions {
         let activated = self.activate(id, incarnation, deadline).await;
         self.conclude(id, activated, deadline).await?;
         Ok(is_new)
-    }
-
-    /// A new subscription skips what forks inherit. One that exists keeps its setting, so that its creation can be repeated.
-    async fn skips_inherited_by_default(
-        &self,
-        id: &SubscriptionId,
-        deadline: Instant,
-    ) -> Result<bool, SubscriptionError> {
-        match self.router.subscription(id, deadline).await {
-            Ok(row) => Ok(row.triggers().skips_inherited),
-            Err(SubscriptionError::Refused(_)) => Ok(true),
-            Err(error) => Err(error),
-        }
     }
 
     /// Installs the first watches of a subscription. Returns the limit for which it was rolled back, if it was.

@@ -164,6 +164,14 @@ async fn age(config: Config) -> Aged {
     for number in 9..20 {
         append(&mut streams, &format!("s{number}"), 300).await;
     }
+    // The spare segment exists once the last one is half full.
+    for number in (10..30).cycle() {
+        let files = directory.files(&["journal"]).await;
+        if files.values().any(|segment| segment[0] == 0) {
+            break;
+        }
+        append(&mut streams, &format!("s{number}"), 1000).await;
+    }
     // The seal of an idle journal proves that the last batch was synced.
     rt::sleep(Duration::from_millis(10)).await;
     let image = async |rows| Image {
@@ -703,11 +711,23 @@ fn a_salvage_needs_no_small_file_and_gives_up_a_bad_sector() {
     let aged = aged();
     let image = &aged.images[1];
     let object = image.files.keys().find(|path| path.contains("/group-")).unwrap();
-    for path in [object, &segments(image, true)[0]] {
+    let has = |bytes: &[u8], part: &[u8]| memchr::memmem::find(bytes, part).is_some();
+    let is_only_copy = |part: &[u8]| {
+        aged.streams.values().any(|(_, data)| has(data, part))
+            && image.files.values().filter(|file| has(file, part)).count() == 1
+    };
+    let live_part = |path: &String| {
+        Some((
+            path.clone(),
+            image.files[path].chunks(256).position(is_only_copy)? * 256,
+        ))
+    };
+    let in_journal = segments(image, true).iter().find_map(live_part).unwrap();
+    for (path, position) in [live_part(object).unwrap(), in_journal] {
         let mut image = image.clone();
         image.files.remove("identity");
         image.files.get_mut("starts").unwrap().truncate(10);
-        image.bad_sector = Some((path.clone(), image.files[path].len() as u64 / 2));
+        image.bad_sector = Some((path.clone(), position as u64));
         run(Box::pin(async {
             let (directory, began) = (Directory::of(&image).await, rt::Instant::now());
             let environment = directory.environment();

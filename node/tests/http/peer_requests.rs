@@ -31,7 +31,7 @@ fn a_request_that_is_misdirected_oversized_or_ahead_of_the_replica_is_rejected()
     // The formats are described in `service/mirror/wire.rs` and `service/view/wire.rs`.
     let wait = |minimum: &[u8]| [minimum, b"\x00\x01b\x01s\x00\x00"].concat();
     let query = |floor: u64, query: &[u8]| [&[1][..], &floor.to_be_bytes(), query].concat();
-    let tails = [&b"\x0cstream-tails\xe9\x07"[..], &b"\x01b\x01s".repeat(1001)].concat();
+    let changes = [&b"\x0eoutbox-changes\x01a\x01\xe9\x07"[..], &b"\x01b\x01s".repeat(1001)].concat();
     let table = [
         (2, Message::Clock, GroupId(GROUPS), Vec::new(), "group 4 not found"),
         (2, Message::Forward, other, forward, "does not belong to group"),
@@ -74,7 +74,7 @@ fn a_request_that_is_misdirected_oversized_or_ahead_of_the_replica_is_rejected()
                 "{expected}: {error}"
             );
         }
-        let response = request(2, Message::Query, group, query(0, &tails)).await.unwrap();
+        let response = request(2, Message::Query, group, query(0, &changes)).await.unwrap();
         assert!(
             String::from_utf8_lossy(&response).contains("at most 1000 are allowed"),
             "{response:?}"

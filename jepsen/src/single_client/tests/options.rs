@@ -273,8 +273,8 @@ fn since_starts_at_the_first_record_that_is_new_enough() {
 }
 
 #[test]
-fn since_may_start_early_among_untimed_records_but_not_late() {
-    for (start, is_valid) in [(0, true), (2, true), (4, false)] {
+fn since_starts_neither_early_nor_late() {
+    for (start, is_valid) in [(0, false), (2, true), (4, false)] {
         let head = changed(page(start, 6, ""), |it| it.content_type = Some("text/plain".into()));
         let call = with(Action::Head, |it| it.since_ms = Some(2500));
         Play::of_text().accepts_if(call, head, is_valid);
@@ -401,11 +401,6 @@ fn a_new_age_limit_uses_the_commit_times() {
         let result = patch(&mut Play::of_messages(), Some(age_s), None, earliest);
         assert_eq!(result.is_ok(), is_valid, "{age_s} {earliest}");
     }
-    assert_eq!(
-        patch(&mut Play::of_text(), Some(1), None, 0),
-        Ok(()),
-        "they may be untimed"
-    );
 }
 
 #[test]

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_written_as_by_the_first_release() {
+    fn a_backup_keeps_its_name_and_its_format() {
         let (key, packed, _) = named(file(), 0x0102, 0, 0x77);
         let sections = "s3.12c.000000000000abcd.1.last/l9.7.8";
         assert_eq!(
@@ -338,9 +338,27 @@ mod tests {
         assert_eq!(hex(&packed.pieces().concat()), GOLDEN.replace(' ', ""));
     }
 
-    const GOLDEN: &str = "48465243 02 00000018 70a2480a 8202020300ac02cdd702010105ac021e0901070806ad0216 \
+    const GOLDEN: &str = "48465243 02 00000018 183d7bc0 8202020300ac02cdd702010105ac02290901070806ad0226 \
+        4846525302000000080586e1e7011483b8c1bd0c00 484652530200000003e987daed02030161626364 \
+        48465253020000000801597d440111a0aeabeb0f00 48465253020000000203f89f5201026566";
+
+    /// The same file with uncompressed sections.
+    const OF_THE_FIRST_RELEASE: &str = "48465243 02 00000018 70a2480a 8202020300ac02cdd702010105ac021e0901070806ad0216 \
         48465253010000000d40770bfd0203b7ffacb20301acae85a10f61626364 \
         484652530100000007dd88f2020102f5bfcbdd066566";
+
+    #[test]
+    fn a_backup_of_the_first_release_is_read() {
+        let text = OF_THE_FIRST_RELEASE.replace(' ', "");
+        let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
+        let whole = Bytes::from_iter((0..text.len()).step_by(2).map(byte));
+        let (head, _): (Head, Bytes) = BACKUP.unseal(&whole).unwrap();
+        let read = head.sections.iter().map(|section| {
+            let (range, _) = head.find(section.group, section.holds).unwrap();
+            frames(&whole.slice(range.start as usize..range.end as usize)).unwrap()
+        });
+        assert_eq!(Vec::from_iter(read), [&["abc", "d"][..], &["ef"]]);
+    }
 
     #[test]
     fn each_section_is_found_where_the_head_says_and_its_frames_are_what_was_added() {

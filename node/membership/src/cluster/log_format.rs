@@ -80,13 +80,13 @@ mod tests {
             None,
             "no other member is known"
         );
-        agreement.note(MemberId(2), formats(4, 1));
+        agreement.note(MemberId(2), formats(4, 0));
         assert_eq!(
             agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
             None,
             "node 3 is not known"
         );
-        agreement.note(MemberId(3), formats(3, 1));
+        agreement.note(MemberId(3), formats(3, 0));
         assert_eq!(
             agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
             Some(3)

@@ -24,7 +24,7 @@ const VERSION: u8 = 6;
 const VERSION_COPIED_END: u8 = 7;
 
 /// The rows, the indexes of the streams in JSON mode, and each extension with the index of its row.
-pub(super) type Block = (Vec<ImageRow>, Vec<usize>, Vec<(usize, Extension)>);
+type Block = stored::Block<ImageRow, Extension>;
 
 /// One row of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,7 +102,7 @@ pub enum ImageRow {
 
 /// Fields that a row omits when it is serialized.
 #[derive(Serialize, Deserialize)]
-pub(super) enum Extension {
+enum Extension {
     Stream(Lifecycle),
     Producer(TransientState),
     Copy(Lifecycle, Origin),
@@ -154,7 +154,7 @@ pub fn decode_rows(block: &[u8]) -> Result<Vec<ImageRow>, BadFormat> {
         Some(&VERSION) => VERSION,
         _ => VERSION_COPIED_END,
     };
-    let decoded = stored::block(block).unwrap_or_else(|| versioned::decode(what, version, block));
+    let decoded: Result<Block, _> = stored::block(block).unwrap_or_else(|| versioned::decode(what, version, block));
     let (mut rows, json_modes, extensions) = decoded?;
     for (at, extension) in extensions {
         match (rows.get_mut(at), extension) {

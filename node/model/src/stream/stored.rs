@@ -3,9 +3,10 @@
 //! They are converted on each read, because old backups are replayed for ever. Each version added fields to the
 //! previous one, so what an older one lacks has its default. `docs/internals/formats.md` lists the versions.
 
+use serde::de::DeserializeOwned;
+
 use super::{
     command::{LifecycleOptions, Meta, WriteOptions},
-    image::Block,
     log_format::LOG_FORMAT,
     versioned::{BadFormat, decode},
 };
@@ -41,8 +42,11 @@ pub(super) fn command(version: u8, meta: &[u8]) -> Result<Meta, BadFormat> {
     })
 }
 
+/// Rows, the indexes of the streams in JSON mode, and extensions of rows.
+pub(super) type Block<Row, Extension> = (Vec<Row>, Vec<usize>, Vec<(usize, Extension)>);
+
 /// A block of rows. `None` unless its version is an earlier one.
-pub(super) fn block(block: &[u8]) -> Option<Result<Block, BadFormat>> {
+pub(super) fn block<R: DeserializeOwned, E: DeserializeOwned>(block: &[u8]) -> Option<Result<Block<R, E>, BadFormat>> {
     let what = "image block";
     Some(match *block.first()? {
         1 => decode(what, 1, block).map(|rows| (rows, Vec::new(), Vec::new())),

@@ -178,12 +178,15 @@ impl Fixture {
     /// Proposes a command as an earlier release did: without options, and without starting the history of its group.
     pub(crate) async fn propose(&self, path: &str, op: Op, body: &[u8]) -> Outcome {
         let (groups, name) = (self.server.node.groups(), StreamName::flat(path).unwrap());
-        let (group, deadline) = (
-            group_of(&name, groups.count()),
-            rt::Instant::now() + Duration::from_secs(1),
-        );
+        let group = group_of(&name, groups.count());
         let command = Command::new(name, op, Bytes::copy_from_slice(body));
-        groups.propose(group, command, deadline).await.unwrap()
+        loop {
+            let deadline = rt::Instant::now() + Duration::from_secs(1);
+            match groups.propose(group, command.clone(), deadline).await {
+                Err(node::replication::ProposeError::NotLeader) => rt::sleep(Duration::from_millis(1)).await,
+                outcome => return outcome.unwrap(),
+            }
+        }
     }
 
     /// As [`Fixture::create`], before the history has started.

@@ -57,7 +57,6 @@ impl QuotedTimes {
     pub(super) fn of(&mut self, time_ms: u64) -> &[u8] {
         let (minute, in_minute) = (time_ms / MINUTE_MS, time_ms % MINUTE_MS);
         if self.minute.replace(minute) == Some(minute) {
-            // From the end, because a year may have more than four digits.
             let seconds = self.text.len() - r#"00.000Z""#.len();
             set_digits(&mut self.text[seconds..seconds + 2], in_minute / 1000);
             set_digits(&mut self.text[seconds + 3..seconds + 6], in_minute);

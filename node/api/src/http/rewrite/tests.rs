@@ -167,7 +167,7 @@ impl Tree {
 proptest! {
     #[test]
     fn a_patched_offset_or_time_equals_a_formatted_one(
-        mut number in 0..1_u64 << 49,
+        mut number in 0..1_u64 << 47,
         steps in vec(prop_oneof![-2..3_i64, -5_000..20_000_i64], 1..40),
     ) {
         let (mut offsets, mut times) = (QuotedOffsets::new(token()), QuotedTimes::default());

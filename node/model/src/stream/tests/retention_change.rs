@@ -2,7 +2,6 @@
 
 use proptest::prelude::*;
 
-use super::codec::hex;
 use super::retention::{by_age, by_size, trim};
 use super::*;
 
@@ -188,9 +187,7 @@ fn changes_of_retention_keep_their_format() {
         (command(Op::Bucket(BucketOp::Fence { at: 7 })), "060607"),
     ];
     for (command, golden) in table {
-        let (meta, body) = command.encode();
-        assert_eq!(hex(&meta), format!("06000000e807085f64656661756c74036c6f67{golden}"));
-        assert_eq!(Command::decode(&meta, body), Ok(command));
+        assert_reads(&format!("06000000e807085f64656661756c74036c6f67{golden}"), &command);
     }
 }
 

@@ -145,7 +145,15 @@ fn the_digest_of_a_log_is_the_same_in_all_versions() {
         append(1_000, "p", 1, 3),
     ];
     let digest = with_log(Arc::new(MemoryIndex::new()), &commands, |machine, entries| {
-        machine.apply(entries).unwrap();
+        // The digest covers the bytes of an entry, so these are the ones that the first release wrote.
+        let as_written = |(entry, command): (&Entry, &Command)| {
+            let mut meta = vec![1];
+            postcard::to_extend(command, &mut meta).unwrap();
+            let (meta, body) = (meta.into(), command.body.clone());
+            Entry::new(entry.log_id, Payload::Normal(Envelope { meta, body }))
+        };
+        let entries = Vec::from_iter(entries.iter().zip(&commands).map(as_written));
+        machine.apply(&entries).unwrap();
         machine.state().position.digest
     });
     assert_eq!(digest, 0xdb55_6710_e94a_86b9);
