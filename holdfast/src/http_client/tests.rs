@@ -149,7 +149,7 @@ fn a_proxy_tunnels_tls() {
         let (body, head) = futures_util::future::join(get(&client, "https://issuer.test/keys"), tunnel).await;
         assert_eq!(body.unwrap(), "keys");
         assert!(
-            head.starts_with("CONNECT issuer.test:443 ") && head.contains("Proxy-Authorization"),
+            head.starts_with("CONNECT issuer.test:443 ") && head.contains("proxy-authorization"),
             "{head}"
         );
         assert!(!issuer.requests()[0].contains("proxy-authorization"));

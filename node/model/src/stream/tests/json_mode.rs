@@ -70,6 +70,6 @@ fn only_json_mode_needs_the_new_versions() {
     assert_eq!(hex(&row.encode()), format!("02{}01", &hex(&plain.encode())[2..]));
     assert_eq!((plain.encode()[0], StreamRow::decode(&row.encode())), (1, Ok(row)));
 
-    let golden = "06000001 e807085f64656661756c74036c6f6700136170706c69636174696f6e2f6c642b6a736f6e00000000000000";
+    let golden = "06000001 e807085f64656661756c74036c6f6700136170706c69636174696f6e2f6c642b6a736f6e0000000000000000";
     assert_reads(golden, &create(LD).in_json_mode());
 }
