@@ -55,6 +55,7 @@ tests:
       - { series: 'holdfast_peer_connected{job="holdfast",instance="b:4437",peer="7"}', values: '0x10' }
       - { series: 'holdfast_raft_quorum_connected{job="holdfast",instance="b:4437",group="0"}', values: '1x10' }
     alert_rule_test:
+      - { eval_time: 0m, alertname: HoldfastMajorityLost, exp_alerts: [] }
       - eval_time: 2m
         alertname: HoldfastMajorityLost
         exp_alerts:

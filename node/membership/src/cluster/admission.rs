@@ -6,6 +6,7 @@ use net::rt::Instant;
 use node_model::ids::NodeId;
 use node_policy::config::NodeRole;
 
+use super::release::RELEASE;
 use super::{
     ClusterMembership,
     extension::HelloExtension,
@@ -99,7 +100,7 @@ impl ClusterMembership {
         }
     }
 
-    fn join_request(&self, hello: &Hello, extension: &HelloExtension) -> JoinRequest {
+    pub(super) fn join_request(&self, hello: &Hello, extension: &HelloExtension) -> JoinRequest {
         let ours = self.observed().store.clone().unwrap_or(StoreName::Private);
         let mark = extension.start.map(|start| Mark {
             data: hello.data,
@@ -110,6 +111,9 @@ impl ClusterMembership {
         let outdated = (supported < in_use).then(|| {
             format!("its version or its `raft.log_format` allows log format {supported}, but the cluster uses {in_use}")
         });
+        // Only a member can be asked for its release, and one that is too old would then be rejected by all others.
+        let unnamed = extension.release.is_none();
+        let unnamed = unnamed.then(|| format!("it runs an earlier release; start it with {RELEASE}"));
         let unauthenticated = self.awaits_peer_authentication().then(|| NOT_AUTHENTICATED.to_owned());
         JoinRequest {
             joining_node: JoiningNode {
@@ -119,6 +123,7 @@ impl ClusterMembership {
                 profile: extension.profile.clone(),
             },
             conflict: outdated
+                .or(unnamed)
                 .or(unauthenticated)
                 .or_else(|| self.settings_for_admission().conflict(&extension.settings)),
             store: ours.compare(extension.store.as_ref()),

@@ -19,7 +19,7 @@ impl ClusterMembership {
         check_release(&peer.hello, &release).map_err(|why| why.to_string())
     }
 
-    /// Fails if a running member is too old. That is found before the data is opened, so the upgrade can be undone.
+    /// Fails if a running member is too old, and none is upgraded yet. That is found before the data is opened, so the upgrade can be undone.
     pub(super) async fn check_running_members(&self) -> Result<(), TooOld> {
         let identity = self.identity().clone();
         // Only releases that this one talks to agree on a later format.
@@ -37,6 +37,10 @@ impl ClusterMembership {
         let members: Vec<_> = running
             .filter(|peer| record.member_with(peer.hello.data).is_some())
             .collect();
+        // The upgrade has begun then, and an exit would let one old node keep all others from restarting.
+        if members.iter().any(|peer| peer.extension.release.is_some()) {
+            return Ok(());
+        }
         // First, because a member that is asked learns the formats of this node, and may raise that of its cluster.
         members
             .iter()
@@ -183,6 +187,21 @@ mod tests {
                 assert_eq!(node.hello().formats.agreed, rejection.map_or(12, |_| 0));
             });
         }
+    }
+
+    #[test]
+    fn only_a_node_that_names_its_release_may_join() {
+        net_testkit::run(async {
+            let (node, other) = beside("0.6.0", 12).await;
+            for (release, may_join) in [(Some(RELEASE), true), (None, false)] {
+                let peer = Peer::new(
+                    other.hello.clone(),
+                    json!({ "release": release }).to_string().as_bytes(),
+                );
+                let conflict = node.join_request(&peer.hello, &peer.extension).conflict;
+                assert_eq!(!conflict.is_some_and(|why| why.contains("earlier release")), may_join);
+            }
+        });
     }
 
     #[test]

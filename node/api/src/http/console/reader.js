@@ -1,6 +1,6 @@
 // Reads one incarnation of a stream in pages, forwards and backwards, and writes to it.
 import { bytesBefore, detectKind, split } from "./records.js";
-import { read, Refused, send } from "./server.js";
+import { read, send } from "./server.js";
 
 /**
  * Consecutive records. Without any, `offset` equals `next`.
