@@ -51,13 +51,17 @@ impl World {
     /// their data.
     pub(super) fn rejects_offsets(&self, name: &str, call: &OwnCall) -> bool {
         let (mut stream, offset) = (self.streams.get(name), highest_offset(call));
-        while let Some(fork) = stream.filter(|stream| stream.rejects(call.options.qualifier)) {
+        // Bounded, because the name of a source may be in use again, even by a fork of its own fork.
+        for _ in 0..=self.streams.len() {
+            let Some(fork) = stream.filter(|stream| stream.rejects(call.options.qualifier)) else {
+                return stream.is_none();
+            };
             let Some((source, _)) = fork.base.as_ref().filter(|_| offset <= fork.inherited) else {
                 return true;
             };
             stream = self.streams.get(&source.stream);
         }
-        stream.is_none()
+        true
     }
 
     /// Checks the token, the mode and the form of offsets in a response, after the request has been executed.
