@@ -1,6 +1,6 @@
-// Keeps an unreadable stream from stalling the others of a list. A first poll (`live=false`) waits for a quorum of every
-// group, and then fails as a whole. So when a response stalls, its suspects leave it. Each is polled by itself until it
-// is up to date, and then returns. The polls deliver their data, so a false suspicion costs only requests.
+// Keeps an unreadable stream from stalling the others of a list. A first poll (`live=false`) waits for a quorum of
+// every group, and then fails as a whole. So when a response stalls, its suspects leave it. Each is polled by itself
+// until it is up to date, and then returns. The polls deliver their data, so a false suspicion costs only requests.
 import { hasCode, HoldfastError } from "./error.js";
 import { type Cursor, type Feed, type FeedRequest, type HttpFeed, isBehind, type Selection } from "./feed.js";
 import { type FeedEvent, isAbsence } from "./item.js";

@@ -33,6 +33,7 @@ pub fn json_member<'a>(object: &'a [u8], name: &str) -> Option<&'a [u8]> {
 pub struct JsonMember<'a> {
     /// With its escapes decoded.
     pub name: Vec<u8>,
+    /// With the server's spelling.
     pub value: &'a [u8],
     /// The name and the value, with the server's spelling.
     pub text: &'a [u8],
@@ -84,8 +85,11 @@ fn take_value<'a>(text: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// A server-sent event.
 pub struct Event {
+    /// Empty if it has none.
     pub id: String,
+    /// The field `event`; empty if it has none.
     pub name: String,
+    /// Its lines, joined by line feeds.
     pub data: Vec<u8>,
 }
 

@@ -3,8 +3,6 @@
 //! `ci/serve` and the tests do not optimise the binary's own crate, and generic code is compiled in the crate that names
 //! its types. So the types on that path become trait objects here.
 
-#![allow(missing_docs, reason = "only the binary uses this crate")]
-
 pub mod decode;
 
 use std::{net::SocketAddr, sync::Arc};

@@ -105,7 +105,8 @@ impl World {
     }
 }
 
-/// Whether a response about an existing stream must have its token: if it succeeds or has an offset, or rejects another token.
+/// Whether a response about an existing stream must have its token: if it succeeds or has an offset, or rejects another
+/// token.
 fn requires_token(reply: &OwnReply, Exchange { call, .. }: Exchange<'_>) -> bool {
     let has_offset = !reply.details.qualifiers.is_empty();
     call.options.is_extended && (reply.code == MISMATCH || reply.status < 400 || has_offset)

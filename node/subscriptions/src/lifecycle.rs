@@ -103,8 +103,8 @@ impl Subscriptions {
                         SubscriptionOutcome::Exists { incarnation } => (incarnation, false),
                     )?;
                 }
-                // One that exists keeps its `fork_start`, so that its creation can be repeated. Reading that first would
-                // cost every creation two round trips.
+                // One that exists keeps its `fork_start`, so that its creation can be repeated. Reading that first
+                // would cost every creation two round trips.
                 Err(SubscriptionError::Refused(SubscriptionRefusal::AlreadyExists))
                     if has_default_fork_start && triggers.skips_inherited =>
                 {

@@ -240,7 +240,8 @@ impl Subscriptions {
         Ok(row.and_then(|row| row.wake_step(now_ms).map(|step| (row, step))))
     }
 
-    /// [`Subscriptions::due`], unless the subscription was recreated or given another receiver since `earlier` was read.
+    /// [`Subscriptions::due`], unless the subscription was recreated or given another receiver since `earlier` was
+    /// read.
     fn still_due(&self, earlier: &Subscription) -> Result<Option<(Subscription, WakeStep)>, SubscriptionError> {
         Ok(self
             .due(&earlier.id)?
@@ -277,7 +278,8 @@ impl Subscriptions {
         }
     }
 
-    /// Issues the event of a pull-wake subscription unless one is in flight, and appends it. Returns whether there was a wake.
+    /// Issues the event of a pull-wake subscription unless one is in flight, and appends it. Returns whether there was
+    /// a wake.
     async fn wake(&self, earlier: &Subscription) -> Result<bool, SubscriptionError> {
         let Some((row, step)) = self.still_due(earlier)? else {
             return Ok(false);

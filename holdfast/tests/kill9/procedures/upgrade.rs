@@ -1,6 +1,7 @@
 //! Upgrades: of a stopped golden cluster, and by a rolling restart.
 //!
-//! If `KILL9_PREVIOUS` names the binary of the previous release, the rolling restart begins with that one, and both run side by side.
+//! If `KILL9_PREVIOUS` names the binary of the previous release, the rolling restart begins with that one, and both run
+//! side by side.
 
 use std::{
     env, fs,

@@ -46,7 +46,8 @@ pub(super) enum Verdict {
     Disabled,
 }
 
-/// Asks another node about the groups that it leads. An unreachable one has no answers, and its groups elect other leaders.
+/// Asks another node about the groups that it leads. An unreachable one has no answers, and its groups elect other
+/// leaders.
 pub(super) async fn ask(service: &Service, member: MemberId, question: &Question) -> Vec<Answer> {
     let payload = vec![Bytes::from(serde_json::json!(question).to_string())];
     let response = service

@@ -35,7 +35,8 @@
 //! | `witnesses` | nodes that show that the cluster exists |
 //! | `object_stores` | what nodes say of their object stores in the handshake |
 //! | `promises` | the election timeouts of the members, which limit the lease |
-//! | `release`, `release_check`, `stored` | which releases may be members beside this one, and which the others run; the directories of earlier ones |
+//! | `release`, `release_check` | which releases may be members beside this one, and which the others run |
+//! | `stored` | the directories of earlier releases |
 //! | `log_format` | negotiation of the format of commands in the log |
 //! | `settings`, `shared_settings` | the node's settings; comparison of those that all members should share |
 

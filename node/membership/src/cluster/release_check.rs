@@ -19,7 +19,8 @@ impl ClusterMembership {
         check_release(&peer.hello, &release).map_err(|why| why.to_string())
     }
 
-    /// Fails if a running member is too old, and none is upgraded yet. That is found before the data is opened, so the upgrade can be undone.
+    /// Fails if a running member is too old, and none is upgraded yet. That is found before the data is opened, so the
+    /// upgrade can be undone.
     pub(super) async fn check_running_members(&self) -> Result<(), TooOld> {
         let identity = self.identity().clone();
         // Only releases that this one talks to agree on a later format.

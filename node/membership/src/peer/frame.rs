@@ -65,7 +65,8 @@ pub(super) enum FrameType {
     Pong = 5,
 }
 
-/// The kind of a pong that is sent unasked while a request arrives slowly. Its id is the number of complete requests so far.
+/// The kind of a pong that is sent unasked while a request arrives slowly. Its id is the number of complete requests so
+/// far.
 pub(super) const PROGRESS_REPORT: u8 = 1;
 
 /// The fixed part of a frame.

@@ -1,7 +1,7 @@
 //! The table of peer messages. The kinds are part of the wire format: never change or reuse one.
 //!
-//! Each payload is encoded by the module that handles the message. A node rejects a kind that its version does not know, so
-//! a new message is sent only once the cluster has a new log format. Kind `0x58` is retired.
+//! Each payload is encoded by the module that handles the message. A node rejects a kind that its version does not
+//! know, so a new message is sent only once the cluster has a new log format. Kind `0x58` is retired.
 
 use super::error::NotExecuted;
 

@@ -108,7 +108,8 @@ fn records_from_before_the_upgrade_have_no_time_and_are_never_skipped() {
             if is_cold {
                 fixture.tier().await;
             }
-            // An untimed record counts as committed at the upgrade, or at the last write of its stream if that was earlier.
+            // An untimed record counts as committed at the upgrade, or at the last write of its stream if that was
+            // earlier.
             let table = [(&idle, 200, 0), (&idle, 201, 8), (&fork, 200, 0), (&fork, 201, 6)];
             let table = table
                 .into_iter()

@@ -148,8 +148,8 @@ impl Found {
     }
 }
 
-/// The first thing on a node that nothing refers to, or that is counted wrongly. What was deleted just now may still be there, so ask
-/// again.
+/// The first thing on a node that nothing refers to, or that is counted wrongly. What was deleted just now may still be
+/// there, so ask again.
 pub(super) fn first_on(groups: &Groups) -> io::Result<Option<String>> {
     for group in groups.ids() {
         let (view, mut found) = (groups.view(group), Found::default());

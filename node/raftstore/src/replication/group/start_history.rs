@@ -1,8 +1,8 @@
 //! The leader's proposal of [`Op::StartHistory`], which writes the [`History`](node_model::stream::History) row.
 //!
-//! It is due in a group without that row, and again after each restore or forced recovery. It is committed before the next write is
-//! submitted. So every write to a new cluster has a commit time, and every incarnation token is checked against the last restore, while
-//! the entries of a backup are replayed with the row that they were first applied with.
+//! It is due in a group without that row, and again after each restore or forced recovery. It is committed before the
+//! next write is submitted. So every write to a new cluster has a commit time, and every incarnation token is checked
+//! against the last restore, while the entries of a backup are replayed with the row that they were first applied with.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -26,7 +26,7 @@ impl GroupView {
 }
 
 impl Groups {
-    /// What proposals, reads and transfers hold now, by kind. While none is under way, all of it must be free.
+    /// What proposals, reads and transfers hold now, by kind. While none is in flight, all of it must be free.
     pub fn reservations(&self) -> [(&'static str, u64); 10] {
         let sum = |taken: fn(&Group) -> usize| self.all().iter().map(|group| taken(group) as u64).sum();
         let of_states = Vec::from_iter(self.all().iter().map(|group| group.machine.state().reservations()));
@@ -60,7 +60,8 @@ impl Groups {
         ]
     }
 
-    /// Whether a group has garbage that no reader retains, and that no sweep is scheduled for. Only a later deletion would collect it.
+    /// Whether a group has garbage that no reader retains, and that no sweep is scheduled for. Only a later deletion
+    /// would collect it.
     #[must_use]
     pub fn has_unscheduled_garbage(&self, group: GroupId) -> bool {
         let machine = &self.group(group).machine;
