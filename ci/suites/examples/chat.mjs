@@ -21,7 +21,7 @@ async function send(page, text) {
 export async function chat({ node, folder, open }) {
   const { env, commands: [start] } = await node.example("chat");
   const server = node.run(start, folder, { ...env, PORT: await freePort() });
-  const [, url] = await server.says(/Open (http\S+)/, 120);
+  const [, url] = await server.says(/Open (http\S+)/);
   await rejectsOtherSites(url, "/clear?room=rooms/lobby");
 
   const reader = await open("about:blank");

@@ -1,5 +1,6 @@
 // Runs what the pages say, and checks what a person would see. The last line is a summary; the exit code is 1 if a check failed.
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -9,7 +10,7 @@ import { chromium } from "playwright-core";
 import { chat } from "./chat.mjs";
 import { Server } from "./client.mjs";
 import { perUserStreams } from "./per-user-streams.mjs";
-import { blocks, freePort, killAll, Program, until } from "./programs.mjs";
+import { blocks, freePort, killAll, PATIENCE_S, Program, until } from "./programs.mjs";
 import { chatRecovery } from "./recovery.mjs";
 import { responses } from "./responses.mjs";
 import { rejectsOtherSites, servePage } from "./sites.mjs";
@@ -23,6 +24,9 @@ const JSON_TYPE = { "content-type": "application/json" };
 /** Settings of CI for the compiler are for Holdfast, not for an example. */
 const OF_CI = /^(HOLDFAST|RUST|CLIPPY|ROCKSDB|CARGO_PROFILE)/;
 const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !OF_CI.test(name)));
+
+/** The windows of the running check. One that stayed open would go on reconnecting, and slow the other checks. */
+const windows = new AsyncLocalStorage();
 
 let browser, passed = 0, failed = 0;
 
@@ -97,7 +101,7 @@ class Node {
       const headers = { authorization: `Bearer ${tokens[name]}` };
       // The node reads the file again when it changes.
       const isKnown = async () => (await fetch(`${this.url}/v1/stream/a/b`, { headers })).status !== 401;
-      await until(isKnown, 30).catch(() => { throw new Error(`the node does not know ${name}: ${program.output}`); });
+      await until(isKnown).catch(() => { throw new Error(`the node does not know ${name}: ${program.output}`); });
     }
     return tokens;
   }
@@ -105,17 +109,19 @@ class Node {
 
 /** A page in a window of its own, as another person would have it. */
 async function open(url) {
-  const page = await (await browser.newContext()).newPage();
+  const context = windows.getStore().use(await browser.newContext());
+  context.setDefaultTimeout(PATIENCE_S * 1000);
+  const page = await context.newPage();
   page.on("pageerror", (error) => { page.error = error; });
   await page.goto(url);
   return page;
 }
 
 /** Waits until a page shows a text. */
-async function shows(page, selector, what, seconds = 20) {
+async function shows(page, selector, what) {
   // A page that is being loaded has no text.
   const text = () => page.$eval(selector, (element) => element.value ?? element.textContent).catch(() => "");
-  await until(async () => what.test(await text()), seconds).catch(async () => {
+  await until(async () => what.test(await text())).catch(async () => {
     throw new Error(`${page.url()} shows "${await text()}", not ${what}. ${page.error ?? ""}`);
   });
   return text();
@@ -127,7 +133,7 @@ async function aiAnswer(node) {
   const resume = join(node.folder, "resume-answer");
   const stall = { NODE_OPTIONS: `--import=${pathToFileURL(join(work, "stall.mjs"))}`, RESUME_FILE: resume };
   const server = node.run(start, example("ai-answer"), { ...env, ...stall, PORT: await freePort() });
-  const [, url] = await server.says(/Open (http\S+)/, 90);
+  const [, url] = await server.says(/Open (http\S+)/);
   await rejectsOtherSites(url, "/answers");
   const mine = await open(url);
   await mine.click("button");
@@ -155,7 +161,7 @@ async function aiAnswer(node) {
 async function sharedDocument(node) {
   const { env, commands: [start] } = await node.example("shared-document");
   const server = node.run(start, example("shared-document"), { ...env, PORT: await freePort() });
-  const [, url] = await server.says(/Open (http\S+)/, 90);
+  const [, url] = await server.says(/Open (http\S+)/);
   await rejectsOtherSites(url);
   const pages = [await open(url), await open(url)];
   for (const page of pages) await page.waitForSelector("textarea:enabled");
@@ -186,7 +192,7 @@ async function sharedDocument(node) {
 async function jobProgress(node) {
   const { env, commands: [start, follow, serve] } = await node.example("job-progress");
   const server = node.run(serve, example("job-progress"), { PORT: await freePort(), PYTHONUNBUFFERED: "1" });
-  const [url] = await server.says(/http:\S+\//, 90);
+  const [url] = await server.says(/http:\S+\//);
   const page = await open(url);
   await page.fill("[name=stream]", node.here(await page.inputValue("[name=stream]")));
   await page.fill("[name=token]", env.HOLDFAST_TOKEN ?? "");
@@ -218,7 +224,7 @@ async function exactlyOnce(node, folder, { install, produce, consume, result }) 
   let consumer = node.run(consume, cwd, env);
   for (const last of [50, 120]) {
     const producer = node.run(produce, cwd, env);
-    await producer.says(new RegExp(`order ${last} is stored`), 120);
+    await producer.says(new RegExp(`order ${last} is stored`));
     await Promise.all([producer.kill(), consumer.kill()]);
     consumer = node.run(consume, cwd, env);
   }
@@ -324,7 +330,8 @@ async function quickstart(node) {
 async function check(name, test) {
   const began = performance.now();
   try {
-    await test();
+    await using opened = new AsyncDisposableStack();
+    await windows.run(opened, test);
     passed++;
     console.log(`passed  ${name} (${((performance.now() - began) / 1000).toFixed(1)} s)`);
   } catch (error) {
@@ -335,7 +342,7 @@ async function check(name, test) {
 
 try {
   const args = ["--disable-background-networking", "--disable-component-update"];
-  browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args });
+  browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args, timeout: PATIENCE_S * 1000 });
   const selected = modes.flatMap((mode) => mode.split(" "));
   const env = { ...inherited, PATH: `${join(work, "bin")}:${inherited.PATH}` };
   const withOwnNodes = {

@@ -30,10 +30,10 @@ export async function perUserStreams({ folder, guide, env: inherited, open, show
   rmSync(join(folder, "data"), { recursive: true, force: true });
   // Only expiry ends a live read in this test.
   const node = new Program(serve, folder, { ...env, ...settings, HOLDFAST_HTTP_SSE_LIFETIME: "1h" });
-  await node.says(/listening on/, 60);
+  await node.says(/listening on/);
   assert.equal(statSync(join(folder, "jwt.secret")).mode & 0o777, 0o600);
   const backend = new Program(start, folder, env);
-  await backend.says(/Open http/, 90);
+  await backend.says(/Open http/);
   await rejectsOtherSites(origin, "/sign-in?user=ann");
 
   async function signIn(user) {
@@ -85,7 +85,7 @@ export async function perUserStreams({ folder, guide, env: inherited, open, show
 
   // The node ends the live read when its token expires, and the client reconnects with a new one.
   const known = ann.liveTokens.size;
-  await until(() => ann.liveTokens.size > Math.max(known, 1), 3 * TOKEN_SECONDS);
+  await until(() => ann.liveTokens.size > Math.max(known, 1));
   assert.equal(await status(notes("ann"), [...ann.liveTokens][0]), 401, "the first token has expired");
   await addNote(ann, "second");
   await shows(ann, "#notes", /^<b>first<\/b>second$/);
@@ -93,7 +93,7 @@ export async function perUserStreams({ folder, guide, env: inherited, open, show
 
   // A session that ends elsewhere gets no further token, which ends its live read.
   await anna.context().request.post(`${origin}/sign-out`, { headers: { origin } });
-  await shows(anna, "#state", /^Not signed in/, 3 * TOKEN_SECONDS);
+  await shows(anna, "#state", /^Not signed in/);
 
   const commands = blocks(guide).find((block) => block.startsWith("export "));
   assert.match(await new Program(`set -e\n${commands}`, folder, env).succeeds(), /"text":"second"/);

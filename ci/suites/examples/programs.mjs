@@ -5,6 +5,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { reservePort } from "./ports.mjs";
 
+/** How long to wait for anything that is due. A busy machine can be twenty times slower than an idle one, and only a failing check waits this long. */
+export const PATIENCE_S = 120;
+
 const running = new Set();
 
 /** A command that runs in a shell, in a process group of its own. */
@@ -20,7 +23,7 @@ export class Program {
   }
 
   /** Waits until the output has this, from a place on. */
-  async says(what, seconds = 20, from = 0) {
+  async says(what, seconds = PATIENCE_S, from = 0) {
     const found = await until(() => this.output.slice(from).match(what), seconds).catch(() => undefined);
     if (!found) throw new Error(`"${this.command}" did not print ${what} within ${seconds} s, but:\n${this.output.slice(-1500)}`);
     return found;
@@ -42,7 +45,7 @@ export class Program {
 export const killAll = () => Promise.all([...running].map((program) => program.kill()));
 
 /** Waits until a function returns something true, and returns that. */
-export async function until(condition, seconds = 20) {
+export async function until(condition, seconds = PATIENCE_S) {
   for (const deadline = performance.now() + seconds * 1000; performance.now() < deadline; await sleep(50)) {
     const result = await condition();
     if (result) return result;

@@ -9,8 +9,6 @@ import { Holdfast } from "./clients/typescript/dist/index.js";
 import { blocks, until } from "./programs.mjs";
 import { servePage } from "./sites.mjs";
 
-const TIMEOUT_S = 60;
-
 /** The page's table of permissions, as options of `holdfast token create`. */
 const ROLES = {
   ASK: "--rights create,append --on questions",
@@ -64,19 +62,19 @@ export async function responses({ node, guide, open, shows }) {
   assert.deepEqual(JSON.parse(await node.stream("questions/retried")), [{ prompt: "Why?" }]);
 
   async function watch() {
-    await shows(page, "#answer", /^Partial$/, TIMEOUT_S);
-    await until(() => shown.retried?.[0] === "Partial", TIMEOUT_S);
+    await shows(page, "#answer", /^Partial$/);
+    await until(() => shown.retried?.[0] === "Partial");
     await page.evaluate((url) => {
       const { EventSource, direct } = globalThis;
       const source = new EventSource(url);
       source.addEventListener("data", ({ data }) => direct.append(data));
       source.onerror = () => source.readyState === EventSource.CLOSED && direct.append(", closed");
     }, `${node.url}/v1/stream/answers/retried?${access}offset=-1&live=sse`);
-    await shows(page, "#direct", /^Partial$/, TIMEOUT_S);
+    await shows(page, "#direct", /^Partial$/);
     provider.emit("failure");
-    await shows(page, "#state", /^complete$/, TIMEOUT_S);
+    await shows(page, "#state", /^complete$/);
     await shows(page, "#answer", /^The whole answer\.$/);
-    await shows(page, "#direct", /^Partial, closed$/, TIMEOUT_S);
+    await shows(page, "#direct", /^Partial, closed$/);
   }
   const shutdown = new AbortController();
   await Promise.all([answerQuestions(shutdown.signal), watch().finally(() => shutdown.abort()), ...readers]);

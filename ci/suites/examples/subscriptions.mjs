@@ -4,12 +4,9 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 
 import { Server } from "./client.mjs";
-import { blocks, freePort, Program, until } from "./programs.mjs";
+import { blocks, freePort, PATIENCE_S, Program, until } from "./programs.mjs";
 
 /** @typedef {{folder: string, env: NodeJS.ProcessEnv}} Options */
-
-/** An upper bound for a failover and an expired lease on a loaded machine. */
-const TIMEOUT_S = 60;
 
 /**
  * Creates a stream with two messages, and trims the first before any consumer runs.
@@ -48,7 +45,7 @@ export async function chatWorkers({ folder, env: inherited }) {
       const response = await fetch(`${node.url}/v1/stream/support/${name}?envelope=true`);
       const room = response.ok ? await response.json() : [];
       return room.filter(({ value }) => value.to).length >= count && room;
-    }, TIMEOUT_S).catch(() => assert.fail(`fewer than ${count} answers:\n${workers.map((worker) => worker.output).join("")}`));
+    }).catch(() => assert.fail(`fewer than ${count} answers:\n${workers.map((worker) => worker.output).join("")}`));
     const answers = room.map(({ value }) => value).filter((message) => message.to);
     // The inherited replies of a fork name the incarnation of its source.
     const plain = (offset) => offset.split("~")[0];
@@ -60,11 +57,11 @@ export async function chatWorkers({ folder, env: inherited }) {
   }
 
   // A trimmed cursor and a failing room hold up no other room.
-  await until(async () => (await (await fetch(`${nodes[0].url}/v1/stream/support/trimmed?tail=100`)).text()).includes("You asked: Is this kept?"), TIMEOUT_S);
+  await until(async () => (await (await fetch(`${nodes[0].url}/v1/stream/support/trimmed?tail=100`)).text()).includes("You asked: Is this kept?"));
 
   // The lease holder is lost in the middle of a wake.
   const asking = run(ask);
-  const lost = await until(() => workers.find((worker) => worker.output.includes('is answering "Where')), TIMEOUT_S);
+  const lost = await until(() => workers.find((worker) => worker.output.includes('is answering "Where')));
   await lost.kill();
   await asking.succeeds();
   const survivor = workers.find((worker) => worker !== lost);
@@ -75,7 +72,7 @@ export async function chatWorkers({ folder, env: inherited }) {
     const other = nodes[(at + 1) % nodes.length];
     const from = survivor.output.length;
     await run(`echo '{"question":"Is node ${at + 1} needed?"}' | holdfast stream append support/ann`, other).succeeds();
-    await survivor.says(new RegExp(`is answering "Is node ${at + 1}`), TIMEOUT_S, from);
+    await survivor.says(new RegExp(`is answering "Is node ${at + 1}`), PATIENCE_S, from);
     await node.kill();
     await answered(other, 6 + at);
     await node.start();
@@ -88,13 +85,13 @@ export async function chatWorkers({ folder, env: inherited }) {
   await until(async () => {
     const headers = { "stream-forked-from": "/v1/stream/support/ann" };
     return (await fetch(`${nodes[0].url}/v1/stream/support/fork`, { method: "PUT", headers })).ok;
-  }, TIMEOUT_S);
+  });
   await run(`echo '{"question":"Is only this new?"}' | holdfast stream append support/fork`).succeeds();
   await answered(nodes[0], 9, "fork");
   await until(async () => {
     const response = await fetch(`${nodes[0].url}/cluster/subscriptions`);
     return response.ok && (await response.json()).subscriptions[0].pending_streams === 0;
-  }, TIMEOUT_S);
+  });
   await answered(nodes[0], 8);
   await survivor.kill("SIGTERM");
   assert.equal(await survivor.ended, 0, "the worker shuts down by itself");
@@ -108,14 +105,14 @@ export async function webhookReceiver({ folder, env: inherited }) {
   const port = await freePort();
   const env = { ...inherited, HOLDFAST_URL: `http://${address}`, HOLDFAST_SERVER_LISTEN: address, PORT: port };
   const run = (command) => new Program(`set -e\n${command.replace(":8080", `:${port}`)}`, folder, env);
-  const listed = (pattern) => until(async () => pattern.test(await run("holdfast subscription list").succeeds()), TIMEOUT_S);
+  const listed = (pattern) => until(async () => pattern.test(await run("holdfast subscription list").succeeds()));
   rmSync(join(folder, "data"), { recursive: true, force: true });
   const node = run(serve);
-  await node.says(/listening on/, TIMEOUT_S);
+  await node.says(/listening on/);
   let receiver = run(start);
-  await receiver.says(/Listening/, 90);
+  await receiver.says(/Listening/);
   await run(subscribe).succeeds();
-  await until(() => receiver.output.includes(printed), TIMEOUT_S);
+  await until(() => receiver.output.includes(printed));
   await listed(/shipping +webhook +active +0 /);
 
   const unsigned = await fetch(`http://127.0.0.1:${port}/`, { method: "POST", body: '{"subscription_id":"shipping","streams":[]}' });
@@ -127,7 +124,7 @@ export async function webhookReceiver({ folder, env: inherited }) {
   await run(`echo '{"status":"packed"}' | holdfast stream append orders/1`).succeeds();
   await listed(/shipping +webhook +failed +1 /);
   receiver = run(start);
-  await receiver.says(/orders\/1 \{"status":"packed"\}/, TIMEOUT_S);
+  await receiver.says(/orders\/1 \{"status":"packed"\}/);
   assert(!receiver.output.includes("paid"), receiver.output);
   await listed(/shipping +webhook +active +0 /);
 
@@ -136,7 +133,7 @@ export async function webhookReceiver({ folder, env: inherited }) {
   await run("holdfast stream create orders/text -t text; echo text | holdfast stream append orders/text").succeeds();
   await writeTrimmed(env.HOLDFAST_URL, "orders/trimmed", [{ status: "lost" }, { status: "kept" }]);
   receiver = run(start);
-  await receiver.says(/orders\/trimmed \{"status":"kept"\}/, TIMEOUT_S);
+  await receiver.says(/orders\/trimmed \{"status":"kept"\}/);
   await listed(/shipping +webhook +failed +1 .*a stream has failed/);
   await Promise.all([receiver.kill(), node.kill()]);
 }

@@ -1,6 +1,7 @@
 //! The steps of the gate, fast ones first.
 //!
 //! The order suits two cores: compilers and simulations run at a low priority beside the checks that mostly wait for servers.
+//! At most two of the large suites run at a time, or their browsers and servers miss deadlines.
 
 mod builds;
 
@@ -103,11 +104,11 @@ pub const STEPS: &[Step] = &[
     Step::new("stores", "tiering, the audit and a restore on MinIO and SeaweedFS", stores).needs(SERVER).after(&["monitoring"]).in_background()
         .only_in_full(&["ci/suites/object-stores/", "storage/s3/src/"]).installs(&["ci/suites/object-stores/run install"]),
     Step::new("ceph", "the S3 contract and restores on Ceph", |shell| with_rocksdb(shell)?.run(&["ci/suites/ceph/run"])).only_by_name(),
-    Step::new("python", "the built Python client: lints, types, installation, tests, and its example in a browser", |shell| script(shell, "ci/suites/python-client/run")).needs(SERVER).after(&["ecosystem"]).in_background()
+    Step::new("python", "the built Python client: lints, types, installation, tests, and its example in a browser", |shell| script(shell, "ci/suites/python-client/run")).needs(SERVER).after(&["ecosystem", "recipes"]).in_background()
         .installs(&["ci/suites/python-client/run install"]),
     Step::new("python-faults", "both APIs of the Python client and its README in the black-box suite", |shell| with_server(shell)?.run(&["ci/suites/python-client/run", "faults"])).needs(SERVER).after(&["python"]).in_background()
         .only_in_full(&["clients/python/", "ci/suites/python-client/", "ci/suites/client-faults/"]).installs(&["ci/suites/python-client/run install"]),
-    Step::new("clients", "the black-box suite: the TypeScript client and the READMEs under faults, in Node.js and a browser", |shell| script(shell, "ci/suites/client-faults/run")).needs(SERVER).after(&["tools", "monitoring", "ecosystem", "server-packages"]).in_background()
+    Step::new("clients", "the black-box suite: the TypeScript client and the READMEs under faults, in Node.js and a browser", |shell| script(shell, "ci/suites/client-faults/run")).needs(SERVER).after(&["tools", "monitoring", "ecosystem", "server-packages", "examples"]).in_background()
         .installs(&["ci/suites/client-faults/run install"]),
     Step::new("client-runtimes", "the same suite in Bun, Deno and workerd", client_runtimes).needs(SERVER).after(&["tools", "clients"]).in_background()
         .only_in_full(&["clients/typescript/src/"]).installs(&["ci/suites/client-faults/run install bun deno workerd"]),
