@@ -54,7 +54,10 @@ impl ClusterMembership {
             bootstrap: Some(record),
             ..identity
         })
-        .await
+        .await?;
+        // The last member that held the format back may have left.
+        self.update_log_format();
+        Ok(())
     }
 
     /// Whether this node has joined later, and has yet to learn which nodes were members before.

@@ -34,7 +34,7 @@ pub struct JoinRequest {
     /// Why its version or its settings do not fit into this cluster, if so.
     pub conflict: Option<String>,
     pub store: DeclaredStore,
-    /// The mark of its start, and whether that is in its object store yet. `None`: its version puts none.
+    /// The mark of its start, and whether that is in its object store yet. `None`: its hello lacks it.
     pub mark: Option<(Mark, bool)>,
 }
 

@@ -1,7 +1,7 @@
 //! What nodes say of their object stores in the handshake.
 //!
-//! Whether two nodes use the same store is decided by its content (`service::store_check`). Names are compared only with earlier
-//! versions, which do not take part in that.
+//! Whether two nodes use the same store is decided by its content (`service::store_check`). Names only tell a restored
+//! cluster from a clone: see `exclusion`.
 
 use node_policy::config::{ColdBackend, Config};
 use serde::{Deserialize, Serialize};
@@ -41,7 +41,7 @@ impl StoreName {
 /// The object store of another node, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeclaredStore {
-    /// It has not connected, or its version does not report one.
+    /// It has not connected, or its hello had no room for the name.
     Unreported,
     /// It has no S3 bucket.
     None,

@@ -208,8 +208,8 @@ impl ClusterMembership {
             .collect()
     }
 
-    /// A running member that has no object store, and would exit at the first entry that refers to an object. One whose
-    /// version does not report its store is trusted if the cluster has objects already.
+    /// A running member that has no object store, and would exit at the first entry that refers to an object. One that
+    /// has not reported its store is trusted if the cluster has objects already.
     pub fn member_without_store(&self, reachable: &BTreeSet<MemberId>, has_objects: bool) -> Option<NodeId> {
         let lacks = |(member, store): &(MemberId, DeclaredStore)| {
             reachable.contains(member) && (*store == DeclaredStore::None || !store.is_bucket() && !has_objects)

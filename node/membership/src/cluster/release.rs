@@ -33,7 +33,7 @@ pub(super) type ReportedReleases = tokio::sync::Mutex<BTreeMap<UniqueId, (Option
 pub(super) fn check_hello(hello: &Hello, extension: &HelloExtension) -> Result<(), TooOld> {
     if hello.formats.supported < LOG_FORMAT_MIN {
         let node = hello.member_id.node();
-        let runs = "an earlier log format".to_owned();
+        let runs = format!("with log format {}", hello.formats.supported);
         return Err(TooOld { node, runs });
     }
     let named = extension.release.as_deref();

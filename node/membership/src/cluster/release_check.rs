@@ -172,7 +172,7 @@ mod tests {
             ("0.6.0", 12, None, 1),
             ("0.6.1", 12, None, 1),
             ("0.5.0", 12, Some("node 2 runs 0.5.0"), 1),
-            ("0.6.0", 11, Some("node 2 runs an earlier log format"), 0),
+            ("0.6.0", 11, Some("node 2 runs with log format 11"), 0),
         ] {
             net_testkit::run(async move {
                 let (node, other) = beside(version, log_format).await;

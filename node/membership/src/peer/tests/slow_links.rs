@@ -31,7 +31,7 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
     }
 }
 
-/// Node 1 reaches node 2 through a proxy. It forwards so many connections, and closes further ones as an older version does.
+/// Node 1 reaches node 2 through a proxy. It forwards so many connections, and closes further ones.
 async fn proxied(paces: [Pace; 2], connections: usize, options: PeerOptions) -> (Peers, TestNode) {
     // Node 2 cannot connect back, which would tell node 1 the direct address.
     let one = Peers::start(
