@@ -73,12 +73,12 @@ export async function messages(node) {
 }
 
 /**
- * Only data of an earlier version has no times, and only a mixed cluster rejects `since`. The browser alters the responses instead.
+ * Only data of an earlier version has no times. The browser alters the responses instead.
  * @param {import("./harness.mjs").Node} node
  */
 export async function untimed(node) {
   await node.call("PUT", "/v1/stream/old/data", "[1,2]", JSON_TYPE);
-  const page = await node.open("#/missing", { expected: /status of 503/ });
+  const page = await node.open("#/missing");
   await page.route(/envelope=true/, async (route) => {
     if (route.request().url().includes("live=")) return await route.continue();
     const response = await route.fetch();
@@ -88,12 +88,6 @@ export async function untimed(node) {
   await shows(page, ".row .stamp", /^no time\n\d{4}-/);
   await shows(page, ".notice", "These messages have no commit time");
   await picture(page, "untimed");
-
-  const error = { code: "upgrade_unfinished", message: "upgrade all nodes first" };
-  await page.route(/since=/, (route) => route.fulfill({ status: 503, json: { error } }));
-  await page.getByLabel("Offset or time").fill("1h");
-  await button(page, "Go").click();
-  await shows(page, ".problem", "Upgrade all nodes first.");
   await page.unrouteAll({ behavior: "ignoreErrors" });
 }
 

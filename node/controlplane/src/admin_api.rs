@@ -68,10 +68,10 @@ impl<T: Serialize> fmt::Display for Extensible<T> {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterReport {
-    /// `None`: the server is of a version that does not assess health.
+    /// The summary of its health.
     #[serde(flatten)]
-    pub verdict: Option<Verdict>,
-    /// The groups that accept no writes through the server. `None`: there are none, or its version does not report them.
+    pub verdict: Verdict,
+    /// The groups that accept no writes through the server. `None`: there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outage: Option<Outage>,
     /// What is wrong, the most severe first.
@@ -82,9 +82,8 @@ pub struct ClusterReport {
     pub nodes: Vec<NodeReport>,
     /// The Raft groups.
     pub groups: Vec<GroupReport>,
-    /// Where the replicas are, and are going. `None`: the server is of a version in which every node has every group.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub placement: Option<PlacementReport>,
+    /// Where the replicas are, and are going.
+    pub placement: PlacementReport,
     /// The most recent operations.
     pub operations: OperationList,
     /// The background work of the reachable nodes.
@@ -185,6 +184,7 @@ pub struct MoveReport {
 
 /// The summary of a cluster's health.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Verdict {
     /// Whether there is no problem.
     #[serde(rename = "healthy")]
@@ -500,8 +500,7 @@ pub struct Acknowledged {
 pub struct ClusterScrub {
     /// The nodes, by ascending id.
     pub nodes: Vec<NodeScrub>,
-    /// Whether a scrub that the responding node starts can include cold data and the backup. Before 0.6.0, it cannot.
-    #[serde(default)]
+    /// Always true. Without it, the commands of 0.6.0 warn that cold data and the backup are not verified.
     pub supports_objects: bool,
 }
 
@@ -694,7 +693,7 @@ mod tests {
             }
         }"#;
         let report: ClusterReport = serde_json::from_str(later).unwrap();
-        assert!(report.verdict.unwrap().is_healthy);
+        assert!(report.verdict.is_healthy);
         assert_eq!(report.nodes[0].role.to_string(), "witness");
         assert_eq!(report.nodes[0].disk, DiskCondition::Unknown);
         let (unknown, extended) = (&report.operations[&7], &report.operations[&8]);

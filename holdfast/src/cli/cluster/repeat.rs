@@ -29,8 +29,7 @@ pub(super) async fn of_order(server: &Server, order: &AdminRequest) -> Result<Op
             })
         }
         AdminRequest::Set { voters } => {
-            let placement = report().await?.and_then(|report| report.placement);
-            let is_set = placement.is_some_and(|placement| placement.voters == voters);
+            let is_set = report().await?.is_some_and(|report| report.placement.voters == voters);
             is_set.then(|| format!("voters is already {voters}; the setting is unchanged"))
         }
         _ => None,

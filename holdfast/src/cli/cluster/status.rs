@@ -44,20 +44,18 @@ struct Columns {
 fn describe(report: &ClusterReport) -> String {
     let columns = Columns {
         zone: report.nodes.iter().any(|node| node.zone.is_some()),
-        load: report.placement.as_ref().is_some_and(|placement| placement.placed),
+        load: report.placement.placed,
     };
     let nodes = report.nodes.iter().map(|node| node_cells(node, columns));
     let groups = report.groups.iter().map(|group| group_cells(group, columns));
     let mut lines = table(nodes.collect());
     lines.extend(table(groups.collect()));
-    if let Some(placement) = &report.placement {
-        lines.extend(placement::describe(placement, &report.nodes));
-    }
+    lines.extend(placement::describe(&report.placement, &report.nodes));
     lines.extend(restorable_period(report));
     let open = report.operations.iter().filter(|(_, operation)| operation.is_open());
     lines.extend(open.map(|(number, operation)| describe_operation(*number, operation)));
     lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
-    lines.extend(summary(report));
+    lines.push(summary(report));
     lines.join("\n")
 }
 
@@ -72,8 +70,8 @@ fn restorable_period(report: &ClusterReport) -> Option<String> {
     Some(format!("backup: restorable from {since}{}", until.unwrap_or_default()))
 }
 
-fn summary(report: &ClusterReport) -> Option<String> {
-    let verdict = report.verdict?;
+fn summary(report: &ClusterReport) -> String {
+    let verdict = report.verdict;
     let health = if report.problems.is_empty() {
         "healthy"
     } else {
@@ -82,28 +80,25 @@ fn summary(report: &ClusterReport) -> Option<String> {
     if let Some(outage) = &report.outage {
         let groups = outage.describe_groups(report.groups.len());
         if outage.scope == OutageScope::Isolated {
-            return Some(format!(
-                "{health}: this node is isolated from {groups}; query another node"
-            ));
+            return format!("{health}: this node is isolated from {groups}; query another node");
         }
         if outage.scope == OutageScope::Partial {
-            return Some(format!("{health}: partial outage: no writes to {groups}"));
+            return format!("{health}: partial outage: no writes to {groups}");
         }
     }
     let nodes = match verdict.tolerated_failures {
-        _ if !verdict.writes_available => return Some(format!("{health}: writes are unavailable")),
-        0 => return Some(format!("{health}: tolerates no failure")),
+        _ if !verdict.writes_available => return format!("{health}: writes are unavailable"),
+        0 => return format!("{health}: tolerates no failure"),
         1 => "1 failure".to_owned(),
         failures => format!("{failures} failures"),
     };
-    let placement = report.placement.as_ref();
-    let zones = match placement.and_then(|placement| placement.tolerated_zone_failures) {
+    let zones = match report.placement.tolerated_zone_failures {
         None => String::new(),
         Some(0) => ", but not the loss of a zone".to_owned(),
         Some(1) => ", or the loss of 1 zone".to_owned(),
         Some(zones) => format!(", or the loss of {zones} zones"),
     };
-    Some(format!("{health}: tolerates {nodes}{zones}"))
+    format!("{health}: tolerates {nodes}{zones}")
 }
 
 /// "active" for a storage node, "edge" for an active edge node, "edge, leaving" for another.
@@ -271,7 +266,7 @@ mod tests {
                 "outage": { "scope": scope, "groups": groups, "streams_percent": 50 * groups.len() },
             });
             let summary = summary(&serde_json::from_value(report).unwrap());
-            assert_eq!(summary, Some(format!("unhealthy: {expected}")));
+            assert_eq!(summary, format!("unhealthy: {expected}"));
         }
     }
 }

@@ -70,7 +70,7 @@ pub(super) async fn wait(
             }
         }
         // A node without a quorum, such as the one that is being removed, may never learn how the operation ends.
-        let is_stale = report.verdict.as_ref().is_some_and(|verdict| !verdict.writes_available);
+        let is_stale = !report.verdict.writes_available;
         if is_stale {
             urls.rotate_left(1);
         }
@@ -155,7 +155,7 @@ async fn progress(server: &Server, report: &ClusterReport, operation: &Operation
     }
     // A replacement rebuilds the replicas of a node in place.
     if operation.action != Action::Replace
-        && let Some(moving) = report.placement.as_ref().and_then(placement::progress)
+        && let Some(moving) = placement::progress(&report.placement)
     {
         return moving;
     }

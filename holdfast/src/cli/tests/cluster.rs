@@ -196,7 +196,7 @@ async fn until_settled(node: &Node) -> ClusterReport {
     loop {
         let status = run(node, "status --json", None).await;
         let report: ClusterReport = serde_json::from_slice(&status.out).unwrap_or_default();
-        if status.code == 0 && report.placement.as_ref().is_some_and(|placement| placement.balanced) {
+        if status.code == 0 && report.placement.balanced {
             return report;
         }
         rt::sleep(Duration::from_millis(50)).await;

@@ -132,10 +132,7 @@ export class StreamReader extends EventTarget {
       await send(method, this.path, { headers: { ...headers, ...this.#precondition }, body });
     } catch (error) {
       this.#failed(error);
-      if (error.code !== "upgrade_unfinished") throw error;
-      // Until all nodes are upgraded, only reads take the precondition.
-      await this.refresh(new AbortController().signal);
-      await send(method, this.path, { headers, body });
+      throw error;
     }
   }
 

@@ -27,7 +27,7 @@ export class Refused extends Error {
 
   /** Whether the same request may succeed later without any change. */
   get passes() {
-    return this.status === 0 || this.status === 429 || (this.status === 503 && this.code !== "upgrade_unfinished");
+    return this.status === 0 || this.status === 429 || this.status === 503;
   }
 }
 

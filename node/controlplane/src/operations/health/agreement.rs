@@ -18,7 +18,7 @@ use crate::admin::cluster_warnings;
 #[serde(default)]
 pub(super) struct Configuration {
     settings: SharedSettings,
-    /// `None`: it needs no object store, or its version does not report it.
+    /// `None`: it needs no object store.
     store: Option<StoreState>,
     /// Why it rejects nodes that ask to join.
     not_admitted: BTreeMap<NodeId, String>,

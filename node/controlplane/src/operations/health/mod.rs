@@ -39,17 +39,14 @@ impl Operations {
     /// The health of the cluster, from fresh reports of its members.
     pub async fn health(&self) -> ClusterHealth {
         match self.report().await {
-            Ok(report) => {
-                let verdict = report.verdict.unwrap_or_default();
-                ClusterHealth {
-                    is_healthy: verdict.is_healthy,
-                    tolerated_failures: verdict.tolerated_failures,
-                    writes_available: verdict.writes_available,
-                    outage: report.outage,
-                    problems: report.problems,
-                    warnings: report.warnings,
-                }
-            }
+            Ok(report) => ClusterHealth {
+                is_healthy: report.verdict.is_healthy,
+                tolerated_failures: report.verdict.tolerated_failures,
+                writes_available: report.verdict.writes_available,
+                outage: report.outage,
+                problems: report.problems,
+                warnings: report.warnings,
+            },
             Err(error) => ClusterHealth {
                 problems: vec![error.to_string()],
                 ..ClusterHealth::default()

@@ -48,17 +48,17 @@ impl Operations {
         let mut health = verdict(&survey, &roster, &as_wanted);
         health.warnings.extend(warning);
         Ok(ClusterReport {
-            verdict: Some(Verdict {
+            verdict: Verdict {
                 is_healthy: health.is_healthy,
                 tolerated_failures: health.tolerated_failures,
                 writes_available: health.writes_available,
-            }),
+            },
             outage: health.outage,
             problems: health.problems,
             warnings: health.warnings,
             nodes: node_reports(&survey, &roster),
             groups: groups.collect(),
-            placement: Some(self.placement(&survey, &roster)),
+            placement: self.placement(&survey, &roster),
             operations: Operation::list(roster.operations),
             duties: survey.duties(),
         })

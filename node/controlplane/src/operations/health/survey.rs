@@ -70,8 +70,7 @@ pub(super) struct MemberReport {
     pub(super) unreachable: BTreeSet<MemberId>,
     /// Why they did not.
     pub(super) unreachable_reasons: BTreeMap<MemberId, String>,
-    /// `None`: its version does not report them.
-    pub(super) duties: Option<DutiesReport>,
+    pub(super) duties: DutiesReport,
     /// What the membership changes of the groups that it leads wait for.
     pub(super) waiting: BTreeMap<GroupId, String>,
     /// The members that reached another state than this one by the same entries.
@@ -153,11 +152,7 @@ impl Survey {
 
     /// The duties of the members that responded.
     pub(super) fn duties(&self) -> Vec<DutyReport> {
-        let members: Vec<_> = self
-            .reports
-            .values()
-            .filter_map(|report| report.duties.as_ref())
-            .collect();
+        let members: Vec<_> = self.reports.values().map(|report| &report.duties).collect();
         duties::merge(&members)
     }
 
@@ -330,7 +325,7 @@ async fn own_report(operations: &Operations, request: &Request) -> MemberReport 
         is_impaired: service.fitness.verdict().is_impaired,
         unreachable: unreachable.keys().copied().collect(),
         unreachable_reasons: unreachable,
-        duties: Some(DutiesReport::of(service)),
+        duties: DutiesReport::of(service),
         waiting,
         configuration: Configuration::of(service),
         diverged: groups.diverged_replicas().iter().map(|replica| replica.node).collect(),
