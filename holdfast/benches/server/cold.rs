@@ -3,15 +3,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use harness::Server;
-use http::Request;
-use http_body_util::Full;
-use net::serve::Client;
 use serde_json::{Value, json};
 
-use crate::load::Load;
-use crate::processes::{cpu_us, cpu_us_of, start};
+use crate::load::{Load, get_json};
+use crate::processes::{authorities, cpu_us, cpu_us_of, start};
 use crate::{report, sink};
 
 /// The settings for a bucket of this server.
@@ -23,10 +19,7 @@ pub(crate) fn sections(endpoint: &str, prefix: &str, cold: &str) -> String {
 }
 
 pub(crate) async fn stats(server: &Server) -> Value {
-    let url = format!("http://{}/cluster/hot-cold-stats", server.authority);
-    let request = Request::get(url).body(Full::new(Bytes::new())).expect("a request");
-    let answer = Client::default().call(request, Duration::from_secs(10)).await;
-    serde_json::from_slice(answer.expect("an answer").body()).expect("JSON")
+    get_json(server, "/cluster/hot-cold-stats").await
 }
 
 /// Data moves at the next check, and trimmed data is compacted and deleted within seconds. Other settings have their defaults.
@@ -67,7 +60,7 @@ impl Candidate {
 
     /// Measures one turn. The rate is that of nodes that already move data; the CPU includes all work until it is done.
     async fn measure(&mut self, load: &Load) {
-        let authorities: Vec<String> = self.servers.iter().map(|server| server.authority.clone()).collect();
+        let authorities = authorities(&self.servers);
         let before = cpu_us(&self.servers);
         let first = Load { span: ROUND, ..*load }.append(&authorities).await;
         let outside = cpu_us_of("self");
@@ -122,30 +115,17 @@ pub(crate) async fn flush(bench: &str, nodes: usize, load: &Load) {
         }
     }
     let still = &candidates[0].1;
-    let figures: Vec<(&str, f64, f64, f64, f64)> = candidates
-        .iter()
-        .map(|(name, candidate)| {
-            let (rate, alone) = (candidate.per_second, candidate.per_second_alone(still));
-            let of_still = |rate: f64| rate / still.per_second;
-            (
-                *name,
-                rate,
-                of_still(rate),
-                of_still(alone),
-                candidate.cpu_us_per_append(),
-            )
-        })
-        .collect();
-    let summaries: Vec<String> = figures
-        .iter()
-        .map(|(name, rate, ratio, alone, cpu_us)| {
-            format!("{name} {rate:.0} appends/s, {ratio:.2} ({alone:.2} without the store's work), {cpu_us:.1} µs CPU an append")
-        })
-        .collect();
-    let figures = figures.iter().map(|(name, rate, ratio, alone, cpu_us)| {
-        json!({
+    let (mut summaries, mut figures) = (Vec::new(), Vec::new());
+    for (name, candidate) in &candidates {
+        let (rate, cpu_us) = (candidate.per_second, candidate.cpu_us_per_append());
+        let ratio = rate / still.per_second;
+        let alone = candidate.per_second_alone(still) / still.per_second;
+        summaries.push(format!(
+            "{name} {rate:.0} appends/s, {ratio:.2} ({alone:.2} without the store's work), {cpu_us:.1} µs CPU an append"
+        ));
+        figures.push(json!({
             "moves_to": name, "per_second": rate, "ratio": ratio, "ratio_without_store": alone, "cpu_us_per_append": cpu_us,
-        })
-    });
-    report(bench, &summaries.join(" · "), figures.collect());
+        }));
+    }
+    report(bench, &summaries.join(" · "), Value::Array(figures));
 }

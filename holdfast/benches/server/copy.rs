@@ -5,11 +5,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use harness::Server;
 use http::Request;
 use serde_json::json;
 
-use crate::{load, processes, quartiles, report};
+use crate::load::{self, Load};
+use crate::{processes, quartiles, report};
 
 /// Of 50 bytes each: an array has about 1 MB.
 const MESSAGES_PER_ARRAY: usize = 20_000;
@@ -65,36 +66,26 @@ pub(crate) async fn last_pass(streams: usize) {
     let mut ratios = Vec::new();
     for round in 0..ROUNDS {
         let prefix = format!("round-{round}/");
-        let (base, pass) = (
-            format!("{old}/v1/stream/{prefix}"),
-            [
-                "stream", "copy", &prefix, "--mirror", "--yes", "--from", &old, "--url", &new,
-            ],
-        );
-        write_each("PUT", &base, (0..streams).collect()).await;
+        let pass = [
+            "stream", "copy", &prefix, "--mirror", "--yes", "--from", &old, "--url", &new,
+        ];
+        write_each(&servers[0], "PUT", prefix.clone(), streams, 1).await;
         let (first, _) = run(&pass).await;
-        write_each("POST", &base, (0..streams).step_by(100).collect()).await;
+        write_each(&servers[0], "POST", prefix.clone(), streams, 100).await;
         let (last, _) = run(&pass).await;
         ratios.push(last.div_duration_f64(first));
     }
     report_ratio("last-pass", "time relative to the first pass", quartiles(ratios));
 }
 
-/// Writes 1 KiB to each of the numbered streams.
-async fn write_each(method: &str, base: &str, numbers: Vec<usize>) {
-    let write = async |numbers: &[usize]| {
-        let client = load::connection();
-        for number in numbers {
-            let request = Request::builder()
-                .method(method)
-                .uri(format!("{base}{number}"))
-                .header("content-type", "text/plain");
-            load::send(&client, request, Bytes::from_static(&[b'x'; 1024]))
-                .await
-                .expect("the write succeeds");
-        }
+/// Writes 1 KiB to one in `step` of the numbered streams.
+async fn write_each(server: &Server, method: &'static str, prefix: String, streams: usize, step: usize) {
+    let request = move |authority: &str, at: usize| {
+        let url = format!("http://{authority}/v1/stream/{prefix}{}", at * step);
+        Request::builder().method(method).uri(url)
     };
-    join_all(numbers.chunks(numbers.len().div_ceil(32)).map(write)).await;
+    let authorities = std::slice::from_ref(&server.authority);
+    Load::default().each(authorities, streams.div_ceil(step), request).await;
 }
 
 async fn append(server: &str, stream: &str, arrays: usize) -> Duration {
@@ -104,9 +95,8 @@ async fn append(server: &str, stream: &str, arrays: usize) -> Duration {
     for number in 0..arrays {
         let request = Request::builder()
             .method(if number == 0 { "PUT" } else { "POST" })
-            .uri(format!("{server}/v1/stream/{stream}"))
-            .header("content-type", "application/json");
-        load::send(&client, request, array.clone())
+            .uri(format!("{server}/v1/stream/{stream}"));
+        load::send_json(&client, request, array.clone())
             .await
             .expect("the append succeeds");
     }

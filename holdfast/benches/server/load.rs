@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::{Request, StatusCode, request::Builder};
+use harness::Server;
+use http::{Request, Response, StatusCode, request::Builder};
 use http_body_util::Full;
-use net::serve::{Client, ClientOptions};
+use net::serve::{CallError, Client, ClientOptions};
 use serde_json::{Value, json};
 
 use crate::generator::{Measurements, closed_loop, run_clients};
@@ -45,7 +46,7 @@ impl Default for Load {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
     #[error("no response: {0}")]
-    NoResponse(#[from] net::serve::CallError),
+    NoResponse(#[from] CallError),
     #[error("status {0}")]
     Status(StatusCode),
 }
@@ -81,10 +82,29 @@ pub(crate) async fn send(client: &Client, request: Builder, body: Bytes) -> Resu
     }
 }
 
+/// The same with a JSON body.
+pub(crate) async fn send_json(client: &Client, request: Builder, body: impl Into<Bytes>) -> Result<u64, RequestError> {
+    send(client, request.header("content-type", "application/json"), body.into()).await
+}
+
+/// Sends a GET over a new connection.
+pub(crate) async fn get(server: &Server, path: &str) -> Result<Response<Bytes>, CallError> {
+    let request = Request::get(server.url() + path).body(Full::new(Bytes::new()));
+    let client = connection();
+    client.call(request.expect("a valid request"), REQUEST_TIMEOUT).await
+}
+
+/// The body of the response to a GET.
+pub(crate) async fn get_json(server: &Server, path: &str) -> Value {
+    let response = get(server, path).await.expect("a response");
+    serde_json::from_slice(response.body()).expect("JSON")
+}
+
 impl Load {
     /// Appends for the duration of the load.
     pub(crate) async fn append(&self, authorities: &[String]) -> Run {
-        self.append_count(authorities, usize::MAX).await
+        let no_limit = Arc::new(AtomicU64::new(u64::MAX));
+        self.append_up_to(authorities, &no_limit).await
     }
 
     /// Appends until something else has ended, however long that takes.
@@ -99,18 +119,6 @@ impl Load {
         futures_util::future::join(load.append_up_to(authorities, &limit), end)
             .await
             .0
-    }
-
-    /// Sends this many appends, for the duration at most.
-    pub(crate) async fn append_count(&self, authorities: &[String], count: usize) -> Run {
-        self.append_up_to(authorities, &Arc::new(AtomicU64::new(count as u64)))
-            .await
-    }
-
-    /// Creates streams with one append each.
-    pub(crate) async fn create(&self, authority: &str, streams: usize) {
-        let put = |authority: &str, at| Request::put(format!("http://{authority}/v1/stream/idle-{at}"));
-        self.each(&[authority.to_owned()], streams, put).await;
     }
 
     /// Sends `count` numbered requests with the body of this load, however long that takes. All must succeed.

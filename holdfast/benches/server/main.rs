@@ -46,9 +46,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use harness::Server;
 use http::Request;
-use http_body_util::Full;
 use load::Load;
-use net::serve::Client;
 use processes::Usage;
 use serde_json::json;
 
@@ -116,9 +114,8 @@ fn report(name: &str, sentence: &str, figures: serde_json::Value) {
     let _ = std::io::stdout().flush();
 }
 
-fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values[values.len() / 2]
+fn median(values: Vec<f64>) -> f64 {
+    quartiles(values)[1]
 }
 
 fn quartiles(mut values: Vec<f64>) -> [f64; 3] {
@@ -152,16 +149,11 @@ async fn idle() {
 
 /// Creates a stream of `mib` MiB of random bytes, in appends of `append_bytes`.
 async fn write_large(authority: &str, name: &str, mib: usize, append_bytes: usize) {
-    let client = Client::default();
+    let client = load::connection();
     let url = format!("http://{authority}/v1/stream/{name}");
-    let octets = "application/octet-stream";
-    let call = |request: http::request::Builder, body: Bytes| {
-        let request = request.header("content-type", octets).body(Full::new(body));
-        let client = client.clone();
-        async move {
-            let answer = client.call(request.expect("a request"), Duration::from_secs(60)).await;
-            assert!(answer.expect("an answer").status().is_success());
-        }
+    let call = async |request: http::request::Builder, body: Bytes| {
+        let request = request.header("content-type", "application/octet-stream");
+        load::send(&client, request, body).await.expect("the write succeeds");
     };
     call(Request::put(&url), Bytes::new()).await;
     // At least as long as a zstd frame, so that no frame has a repetition.
@@ -191,10 +183,12 @@ async fn idle_streams(streams: usize) {
         ..Load::default()
     };
     // Warms up, so that one-time allocations don't count.
-    load.append(std::slice::from_ref(&server.authority)).await;
+    let authorities = std::slice::from_ref(&server.authority);
+    load.append(authorities).await;
     net::rt::sleep(Duration::from_secs(10)).await;
     let (before, _) = server.memory_kib();
-    Load { body: 0, ..load }.create(&server.authority, streams).await;
+    let put = |authority: &str, at| Request::put(format!("http://{authority}/v1/stream/idle-{at}"));
+    Load { body: 0, ..load }.each(authorities, streams, put).await;
     // Waits until the index has written its rows and unused memory has been returned to the system.
     net::rt::sleep(Duration::from_secs(60)).await;
     let (after, peak) = server.memory_kib();

@@ -10,10 +10,9 @@ use http::Request;
 use node::admin_api::{ClusterReport, GroupReport, Operation};
 use serde_json::json;
 
-use crate::live::FanOut;
 use crate::load::Load;
 use crate::processes::{self, Usage, authorities, cluster_report, cpu_us, join, kill, start, start_baseline};
-use crate::{KIB, median, report};
+use crate::{KIB, live, median, report};
 
 const GROUPS: &str = "cluster.groups = 16";
 
@@ -97,7 +96,7 @@ pub(crate) async fn rebalance(mib: usize, load: &Load) {
 
     // Compaction follows the moves, and must not lower the rate that they are compared with.
     let compacting = load.append(&first_three).await;
-    compacted_mib(&servers).await;
+    until_compacted(&servers).await;
     let after = load.append(&first_three).await;
     let usual = f64::midpoint(before.per_second(), after.per_second());
     let [share, compacting_share] = [&meanwhile, &compacting].map(|run| run.per_second() / usual);
@@ -128,15 +127,8 @@ pub(crate) async fn edge_fan_out(readers: usize) {
     let leader = &storage[position];
 
     let leader_ms = async |subscribers| {
-        let load = FanOut {
-            subscribers,
-            body: 256,
-            per_second: 50,
-            span: Duration::from_secs(10),
-        };
         let before = leader.cpu_us();
-        let delivered = load.run(edge).await;
-        assert_eq!(delivered.events, delivered.expected, "every reader gets every message");
+        live::fan_out(edge, subscribers, Duration::from_secs(10)).await;
         (leader.cpu_us() - before) as f64 / 1e3
     };
     let before = leader_ms(1).await;
@@ -195,8 +187,8 @@ fn is_balanced(report: &ClusterReport, nodes: usize) -> bool {
         && !report.operations.values().any(Operation::is_open)
 }
 
-/// The disk usage of each data directory, once none changes any more.
-async fn compacted_mib(servers: &[Server]) -> Vec<u64> {
+/// Waits until the disk usage of no data directory changes any more.
+async fn until_compacted(servers: &[Server]) {
     let measure = || -> Vec<u64> {
         let directories = servers.iter().map(Server::data_dir);
         directories
@@ -213,7 +205,6 @@ async fn compacted_mib(servers: &[Server]) -> Vec<u64> {
             changed = Instant::now();
         }
     }
-    measure()
 }
 
 /// As `du` counts them. The server may delete a file at any time.

@@ -12,8 +12,7 @@ use serde_json::{Value, json};
 
 use crate::cpu_timer::CpuTimer;
 use crate::load::{Load, connection};
-use crate::processes::{self};
-use crate::report;
+use crate::{processes, report};
 
 const SUBSCRIPTION: &str = "__ds/subscriptions/pool";
 const WAKE_STREAM: &str = "wakes";
@@ -105,23 +104,17 @@ impl<'a> Worker<'a> {
     }
 
     /// Claims, reads, works on and acknowledges one job after the other, and returns how many per second.
-    async fn work_off(&self, job: Option<Duration>, span: Duration) -> f64 {
+    async fn work_off(&self, job: Duration, span: Duration) -> f64 {
         let began = Instant::now();
         let mut jobs = 0_u32;
         while began.elapsed() < span {
             let wake = self.claim().await.expect("a stream is ready");
             let link = &wake["streams"][0];
             let from: u64 = text(&link["acked_offset"])[..20].parse().expect("an offset");
-            if let Some(job) = job {
-                self.call(
-                    "GET",
-                    &format!("{}?offset={from}&before={}", text(&link["path"]), from + 1),
-                    &Value::Null,
-                )
-                .await;
-                if !job.is_zero() {
-                    rt::sleep(job).await;
-                }
+            let read = format!("{}?offset={from}&before={}", text(&link["path"]), from + 1);
+            self.call("GET", &read, &Value::Null).await;
+            if !job.is_zero() {
+                rt::sleep(job).await;
             }
             self.finish(&wake, &(from + 1).to_string()).await;
             jobs += 1;
@@ -142,7 +135,7 @@ pub(crate) async fn throughput(streams: usize, workers: usize) {
     let pool: Vec<Worker<'_>> = servers.iter().cycle().take(workers).map(Worker::new).collect();
     pool[0].subscribe(workers).await;
     pool[0].fill(streams).await;
-    let job = Some(Duration::from_millis(50));
+    let job = Duration::from_millis(50);
     let mut alone = 0.0;
     // On each node in turn, as the pool is.
     for worker in &pool[..servers.len()] {
@@ -170,7 +163,7 @@ pub(crate) async fn prepare_empty_jobs(server: &Server) {
 /// Claims, reads and acknowledges jobs that do nothing. Returns the CPU time per job in µs, and the jobs per second.
 pub(crate) async fn empty_jobs(server: &Server, span: Duration) -> (f64, f64) {
     let (timer, began) = (CpuTimer::start(std::slice::from_ref(server)), Instant::now());
-    let work = async |_| Worker::new(server).work_off(Some(Duration::ZERO), span).await;
+    let work = async |_| Worker::new(server).work_off(Duration::ZERO, span).await;
     let per_second: f64 = join_all((0..EMPTY_JOB_WORKERS).map(work)).await.into_iter().sum();
     let jobs = per_second * began.elapsed().as_secs_f64();
     (timer.elapsed_us() as f64 / jobs, per_second)

@@ -5,12 +5,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use harness::{Builder, Server};
-use http::Request;
-use http_body_util::Full;
-use net::serve::Client;
 use node::admin_api::ClusterReport;
+
+use crate::load::get;
 
 /// Profilers need a regular exit of the server.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
@@ -25,9 +23,6 @@ pub(crate) trait Usage {
 
     /// Resident memory in KiB: present and peak.
     fn memory_kib(&self) -> (u64, u64);
-
-    /// Resets the peak memory. Returns whether the system permits it.
-    fn reset_peak(&self) -> bool;
 }
 
 impl Usage for Server {
@@ -37,10 +32,6 @@ impl Usage for Server {
 
     fn memory_kib(&self) -> (u64, u64) {
         memory_kib_of(&pid(self))
-    }
-
-    fn reset_peak(&self) -> bool {
-        fs::write(format!("/proc/{}/clear_refs", pid(self)), "5").is_ok()
     }
 }
 
@@ -73,9 +64,7 @@ pub(crate) fn authorities(servers: &[Server]) -> Vec<String> {
 
 /// The cluster as this node reports it. `None` while it cannot.
 pub(crate) async fn cluster_report(server: &Server) -> Option<ClusterReport> {
-    let request = Request::get(server.url() + "/cluster/nodes").body(Full::new(Bytes::new()));
-    let client = Client::default();
-    let response = client.call(request.expect("a request"), Duration::from_secs(10)).await;
+    let response = get(server, "/cluster/nodes").await;
     let response = response.ok().filter(|response| response.status().is_success())?;
     Some(serde_json::from_slice(response.body()).expect("a report"))
 }

@@ -1,16 +1,14 @@
 //! The cost of opening a long stream.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
+use harness::Server;
 use http::Request;
-use http_body_util::Full;
-use net::serve::Client;
 use serde_json::json;
 
-use crate::load::{connection, send};
-use crate::processes::{self};
-use crate::report;
+use crate::load::{connection, get_json, send, send_json};
+use crate::{median, report, start_one};
 
 /// Messages per append of a long stream.
 const BATCH: usize = 10;
@@ -18,29 +16,24 @@ const BATCH: usize = 10;
 /// Reads of each kind and stream.
 const ROUNDS: usize = 500;
 
-async fn send_json(client: &Client, request: http::request::Builder, body: String) {
-    let request = request.header("content-type", "application/json");
-    send(client, request, body.into()).await.expect("the write succeeds");
-}
-
 /// Creates a stream of `messages`, and returns the commit time of the one in the middle.
-async fn fill(url: &str, messages: usize) -> String {
-    let client = connection();
-    send_json(&client, Request::put(url), String::new()).await;
+async fn fill(server: &Server, path: &str, messages: usize) -> String {
+    let url = &(server.url() + path);
+    let created = send_json(&connection(), Request::put(url), Bytes::new()).await;
+    created.expect("the stream is created");
     let batch = json!(vec![json!({ "user": "ann", "text": "x".repeat(60) }); BATCH]).to_string();
     let append_half = async || {
         let writers = (0..25).map(|_| async {
             let client = connection();
             for _ in 0..messages / BATCH / 50 {
-                send_json(&client, Request::post(url), batch.clone()).await;
+                let sent = send_json(&client, Request::post(url), batch.clone()).await;
+                sent.expect("the append succeeds");
             }
         });
         futures_util::future::join_all(writers).await;
     };
     append_half().await;
-    let request = Request::get(format!("{url}?tail=1&envelope=true")).body(Full::new(Bytes::new()));
-    let last = client.call(request.expect("a request"), Duration::from_secs(10)).await;
-    let last: serde_json::Value = serde_json::from_slice(last.expect("a response").body()).expect("JSON");
+    let last = get_json(server, &format!("{path}?tail=1&envelope=true")).await;
     append_half().await;
     last[0]["time"].as_str().expect("a commit time").to_owned()
 }
@@ -48,11 +41,11 @@ async fn fill(url: &str, messages: usize) -> String {
 /// Measures `tail=50` and `HEAD ?since` on streams of these lengths, in turns.
 pub(crate) async fn long_streams(lengths: [usize; 3]) {
     let folder = tempfile::tempdir().expect("a folder");
-    let server = processes::start(folder.path(), "data", 1, "").remove(0);
+    let server = start_one(folder.path());
     let mut streams = Vec::new();
     for length in lengths {
-        let url = format!("http://{}/v1/stream/long-{length}", server.authority);
-        streams.push((fill(&url, length).await, url));
+        let path = format!("/v1/stream/long-{length}");
+        streams.push((fill(&server, &path, length).await, server.url() + &path));
     }
     let client = connection();
     for name in ["tail", "since"] {
@@ -68,7 +61,7 @@ pub(crate) async fn long_streams(lengths: [usize; 3]) {
                 latencies.push(began.elapsed().as_secs_f64() * 1e6);
             }
         }
-        let medians = latencies.map(|mut latencies| *latencies.select_nth_unstable_by(ROUNDS / 2, f64::total_cmp).1);
+        let medians = latencies.map(median);
         let ratio = medians[2] / medians[0];
         report(
             name,

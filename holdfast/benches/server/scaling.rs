@@ -2,14 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use harness::Server;
-use http::{Method, Request, Response};
-use http_body_util::Full;
-use net::serve::Client;
+use http::{Method, Request};
 use serde_json::json;
 
-use crate::load::Load;
+use crate::load::{Load, get, get_json};
 use crate::processes::Usage;
 use crate::{report, start_one};
 
@@ -60,7 +57,7 @@ async fn costs(streams: usize) -> [f64; 4] {
 
     let trimming = cpu_us(server, each(server, streams, Method::POST, None)).await;
     let first_byte = format!("/v1/stream/bench/0?offset={:020}", 0);
-    let read = get(server, &first_byte).await;
+    let read = get(server, &first_byte).await.expect("a response");
     assert_eq!(read.status(), 410, "the append has trimmed the stream");
 
     let deletion = cpu_us(server, each(server, streams, Method::DELETE, None)).await;
@@ -110,19 +107,10 @@ async fn each(server: &Server, streams: usize, method: Method, header: Option<(&
 
 async fn until_bucket_is_empty(server: &Server) {
     loop {
-        let bucket: serde_json::Value = serde_json::from_slice(get(server, "/bench").await.body()).expect("JSON");
+        let bucket = get_json(server, "/bench").await;
         if bucket["streams"].as_u64().expect("a count") == 0 {
             return;
         }
         net::rt::sleep(Duration::from_millis(500)).await;
     }
-}
-
-async fn get(server: &Server, path: &str) -> Response<Bytes> {
-    let request = Request::get(server.url() + path).body(Full::new(Bytes::new()));
-    let client = Client::default();
-    client
-        .call(request.expect("a request"), Duration::from_secs(60))
-        .await
-        .expect("a response")
 }

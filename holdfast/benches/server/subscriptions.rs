@@ -4,19 +4,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
-use harness::Server;
 use http::Request;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use net::{rt, serve::Client};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::Notify;
 
 use crate::generator::{closed_loop, run_clients};
-use crate::load::{Load, RequestError, connection, send};
-use crate::processes::{self};
-use crate::{http_server, quartiles, report};
+use crate::load::{Load, RequestError, connection, send_json};
+use crate::{http_server, median, processes, report};
 
 /// Webhooks of three nodes. Each of `count` subscriptions has one stream, and a writer that appends and waits for the webhook.
 pub(crate) async fn wakes(count: usize) {
@@ -27,7 +24,7 @@ pub(crate) async fn wakes(count: usize) {
         3,
         "subscriptions.webhook_networks = ['127.0.0.1/32']",
     );
-    let authorities: Vec<String> = servers.iter().map(|server| server.authority.clone()).collect();
+    let authorities = processes::authorities(&servers);
     let arrivals: Arc<[Notify]> = (0..count).map(|_| Notify::new()).collect();
     let receiver = start_receiver(arrivals.clone()).await;
     let writer = |number: usize| Writer {
@@ -38,13 +35,8 @@ pub(crate) async fn wakes(count: usize) {
     };
     let client = connection();
     for number in 0..count {
-        create_stream(&client, &authorities[0], &stream_name(number)).await;
+        subscribe(&client, &authorities[0], number, &receiver).await;
     }
-    let webhook = |number| {
-        let url = format!("http://{receiver}/{number}");
-        json!({ "type": "webhook", "streams": [stream_name(number)], "webhook": { "url": url } })
-    };
-    subscribe_all(&servers[0], count, webhook).await;
 
     let mut appends_ms = Vec::new();
     let mut wakes_ms = Vec::new();
@@ -56,7 +48,7 @@ pub(crate) async fn wakes(count: usize) {
         wakes_ms.push(began.elapsed().as_secs_f64() * 1e3);
         appends_ms.push((acknowledged - began).as_secs_f64() * 1e3);
     }
-    let [append_ms, wake_ms] = [appends_ms, wakes_ms].map(|times| quartiles(times)[1]);
+    let [append_ms, wake_ms] = [appends_ms, wakes_ms].map(median);
     let ratio = wake_ms / append_ms;
     report(
         "wakes",
@@ -104,7 +96,7 @@ impl Writer {
         // Registered before the append, so that it misses no later webhook, and counts no earlier one.
         let arrival = self.arrivals[self.number].notified();
         let url = format!("http://{}/v1/stream/{}", self.authority, stream_name(self.number));
-        send_json(&self.client, Request::post(url), &json!({})).await?;
+        send_json(&self.client, Request::post(url), Bytes::from_static(b"{}")).await?;
         let acknowledged = Instant::now();
         rt::timeout(Duration::from_secs(60), arrival).await.expect("a webhook");
         Ok(acknowledged)
@@ -128,28 +120,13 @@ fn stream_name(number: usize) -> String {
     format!("subscribed/{number}")
 }
 
-async fn send_json(client: &Client, request: http::request::Builder, body: &Value) -> Result<u64, RequestError> {
-    let request = request.header("content-type", "application/json");
-    send(client, request, body.to_string().into()).await
-}
-
-async fn create_stream(client: &Client, authority: &str, name: &str) {
-    let request = Request::put(format!("http://{authority}/v1/stream/{name}"));
-    send_json(client, request, &json!([])).await.expect("a stream");
-}
-
-async fn subscribe(client: &Client, server: &Server, number: usize, configuration: Value) {
-    let request = Request::put(format!("{}/v1/stream/__ds/subscriptions/bench-{number}", server.url()));
-    send_json(client, request, &configuration)
-        .await
-        .expect("a subscription");
-}
-
-async fn subscribe_all(server: &Server, count: usize, configuration: impl Fn(usize) -> Value) {
-    let client = Client::default();
-    stream::iter(0..count)
-        .map(|number| subscribe(&client, server, number, configuration(number)))
-        .buffer_unordered(32)
-        .collect()
-        .await
+/// Creates a stream, and its subscription.
+async fn subscribe(client: &Client, authority: &str, number: usize, receiver: &str) {
+    let put = |path: &str| Request::put(format!("http://{authority}/v1/stream/{path}"));
+    let (stream, url) = (stream_name(number), format!("http://{receiver}/{number}"));
+    send_json(client, put(&stream), "[]").await.expect("a stream");
+    let configuration = json!({ "type": "webhook", "streams": [stream], "webhook": { "url": url } });
+    let request = put(&format!("__ds/subscriptions/bench-{number}"));
+    let created = send_json(client, request, configuration.to_string()).await;
+    created.expect("a subscription");
 }

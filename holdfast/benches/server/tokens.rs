@@ -9,27 +9,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use harness::Server;
 use http::Request;
 use net::rt;
 use net::serve::Client;
-use serde::Serialize;
 
 use crate::cpu_timer::CpuTimer;
 use crate::generator::Measurements;
-use crate::load::{connection, send, stream_name};
+use crate::load::{connection, send_json, stream_name};
 use crate::subscriber::{Subscriber, token};
 
 /// The result of one step.
-#[derive(Serialize)]
 pub(crate) struct Step {
-    /// The offered rate.
-    per_second: f64,
     /// Lower than the offered rate if the last messages were late.
     pub(crate) delivered_per_second: f64,
-    p50_us: u64,
     pub(crate) p99_us: u64,
     pub(crate) cpu_us_per_message: f64,
 }
@@ -72,9 +66,7 @@ pub(crate) async fn run(servers: &[Server], writers: &[Writer], messages: u64, s
         latencies.into_iter().for_each(|latency| measured.record(latency, 0));
     }
     Step {
-        per_second: measured.count() as f64 / span.as_secs_f64(),
         delivered_per_second: measured.count() as f64 / elapsed.as_secs_f64(),
-        p50_us: measured.latency_us(50.0),
         p99_us: measured.latency_us(99.0),
         cpu_us_per_message: cpu as f64 / measured.count() as f64,
     }
@@ -123,8 +115,7 @@ impl Writer {
     }
 
     async fn send(&self, request: http::request::Builder, body: String) {
-        let request = request.header("content-type", "application/json");
-        let sent = send(&self.client, request, Bytes::from(body)).await;
+        let sent = send_json(&self.client, request, body).await;
         sent.expect("every write succeeds");
     }
 }

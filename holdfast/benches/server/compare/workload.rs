@@ -222,15 +222,8 @@ async fn stream_tokens(deployments: &[Deployment]) -> Vec<Vec<Sample>> {
 }
 
 async fn fan_out(deployments: &[Deployment]) -> Vec<Vec<Sample>> {
-    let load = live::FanOut {
-        subscribers: 1000,
-        body: 256,
-        per_second: 50,
-        span: ROUND,
-    };
     let round = async |at: usize| {
-        let delivered = load.run(&deployments[at].servers[0]).await;
-        assert_eq!(delivered.events, delivered.expected, "every reader gets every message");
+        let delivered = live::fan_out(&deployments[at].servers[0], 1000, ROUND).await;
         Sample {
             cost: delivered.cpu_us_per_event,
             rate: None,
