@@ -42,21 +42,13 @@ pub trait Transport: Send + Sync {
     /// Sends a request to a node and waits at most `deadline` for the head of the response; the body comes in pieces.
     ///
     /// # Errors
-    /// As [`Transport::call`]; always, if the transport doesn't implement it.
+    /// As [`Transport::call`].
     fn open(
         &self,
         node: usize,
         request: http::Request<Bytes>,
         deadline: Duration,
-    ) -> Fut<'_, Result<http::Response<Box<dyn Pieces>>, TransportError>> {
-        let _ = (node, request, deadline);
-        Box::pin(async {
-            Err(TransportError {
-                sent: false,
-                why: "this transport does not support streaming responses".into(),
-            })
-        })
-    }
+    ) -> Fut<'_, Result<http::Response<Box<dyn Pieces>>, TransportError>>;
 
     /// Nanoseconds since some start: one monotonic clock for all clients.
     fn now_ns(&self) -> u64;

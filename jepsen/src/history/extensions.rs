@@ -195,7 +195,7 @@ impl fmt::Display for Options {
         let [own, default] = [self, &Self::default()].map(|options| serde_json::json!(options));
         let fields = own.as_object().into_iter().flatten();
         fields
-            .filter(|(name, value)| **value != default[name] && !["support", "operation"].contains(&name.as_str()))
+            .filter(|(name, value)| **value != default[name] && !["is_extended", "operation"].contains(&name.as_str()))
             .try_for_each(|(name, value)| write!(f, " {name} {value}"))
     }
 }

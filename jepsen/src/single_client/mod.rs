@@ -102,8 +102,8 @@ struct Exchange<'a> {
     moment: &'a Moment<'a>,
 }
 
-/// The commit times that envelopes have shown, in Unix milliseconds, by the event of the append. `None`: the append is untimed.
-pub(crate) type Times = Arc<BTreeMap<u32, Option<u64>>>;
+/// The commit times that envelopes have shown, in Unix milliseconds, by the event of the append.
+pub(crate) type Times = Arc<BTreeMap<u32, u64>>;
 
 /// The client that a stream belongs to, if it is a model client.
 pub(crate) fn owner(stream: &str) -> Option<&str> {

@@ -79,8 +79,8 @@ impl Stream {
         }
     }
 
-    /// The rejection after retention has deleted the snapshot. It can be optional, because a cluster records only
-    /// the snapshots that are published with log format 10, and the source of a fork may publish one at any time.
+    /// The rejection after retention has deleted the snapshot. It is optional if the publication was indeterminate,
+    /// and for a fork, whose source may publish one at any time.
     fn lost_snapshot(&self, reply: &OwnReply) -> Option<Expected> {
         self.lost_beginning(reply).filter(|_| self.snapshot.is_none())
     }

@@ -1,8 +1,7 @@
 //! Commit times, and the envelopes that report them.
 //!
 //! The commit time of an append is at least what some server's clock showed during the request, and at most the highest reading of any
-//! clock until its end. Once an envelope has shown the time, it is known exactly, also in forks. An append has no time only if it
-//! precedes the negotiation of log format 6.
+//! clock until its end. Once an envelope has shown the time, it is known exactly, also in forks.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,7 +30,7 @@ impl Appended {
     /// Whether `since` selects it; `None` if it may or may not.
     pub(super) fn is_at_or_after(&self, since_ms: u64, exchange: Exchange<'_>, times: &Times) -> Option<bool> {
         match times.get(&self.event) {
-            Some(time_ms) => Some(*time_ms >= Some(since_ms)),
+            Some(time_ms) => Some(*time_ms >= since_ms),
             None if self.is_after(since_ms, exchange) => Some(true),
             None => is_before(self.at.ended_ns, since_ms, exchange).then_some(false),
         }
@@ -39,13 +38,13 @@ impl Appended {
 
     /// Checks the time in an envelope, and records it.
     fn observe(&self, time_ms: Option<u64>, exchange: Exchange<'_>, times: &mut Times) -> Result<(), &'static str> {
-        match (times.get(&self.event), time_ms) {
-            (Some(known), _) if *known == time_ms => Ok(()),
-            (Some(_), _) => Err("different in an earlier response, or for another message of the append"),
-            (None, None) => Err("not recorded"),
-            (None, Some(ms)) if self.is_after(ms, exchange) => Err("before the append began"),
-            (None, Some(ms)) if is_before(self.at.ended_ns, ms, exchange) => Err("after the append ended"),
-            (None, _) => {
+        let time_ms = time_ms.ok_or("not recorded")?;
+        match times.get(&self.event) {
+            Some(known) if *known == time_ms => Ok(()),
+            Some(_) => Err("different in an earlier response, or for another message of the append"),
+            None if self.is_after(time_ms, exchange) => Err("before the append began"),
+            None if is_before(self.at.ended_ns, time_ms, exchange) => Err("after the append ended"),
+            None => {
                 Arc::make_mut(times).insert(self.event, time_ms);
                 Ok(())
             }
@@ -93,7 +92,7 @@ impl Stream {
         self.check_order_of(times)
     }
 
-    /// Times never decrease, and no untimed append follows a timed one, except at the base of a fork.
+    /// Times never decrease, except at the base of a fork.
     fn check_order_of(&self, times: &Times) -> Result<(), Mismatch> {
         let known = self
             .appends

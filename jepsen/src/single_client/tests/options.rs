@@ -83,22 +83,9 @@ impl Play {
         Self::filled("text/plain", &["aa", "bb", "cc"])
     }
 
-    /// A read with `since` shows that the server records commit times.
-    fn with_history(content_type: &str) -> Self {
-        let mut play = Self::filled(content_type, &[]);
-        let empty = if content_type == "text/plain" { "" } else { "[]" };
-        play.accepts(with(read(), |it| it.since_ms = Some(0)), page(0, 0, empty));
-        play
-    }
-
-    /// The messages 1 and 2 are appended in second 3, and the message 3 in second 4.
+    /// The messages 1 and 2 are appended in second 2, and the message 3 in second 3.
     fn of_messages() -> Self {
-        let mut play = Self::with_history("application/json");
-        for (stored, tail) in [("1\n2\n", 4), ("3\n", 6)] {
-            let write = typed("application/json", stored, stored);
-            play.given(A, Action::Append(write), status(204, tail));
-        }
-        play
+        Self::filled("application/json", &["1\n2\n", "3\n"])
     }
 }
 
@@ -231,13 +218,13 @@ fn envelopes(times: [Option<u64>; 3]) -> OwnReply {
 #[test]
 fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
     let enveloped = || with(read(), |it| it.envelope = true);
-    let valid = || envelopes([Some(3), Some(3), Some(4)]);
+    let valid = || envelopes([Some(2), Some(2), Some(3)]);
     Play::of_messages().accepts(enveloped(), valid());
     for times in [
+        [Some(1), Some(1), Some(3)],
         [Some(2), Some(2), Some(4)],
-        [Some(3), Some(3), Some(5)],
-        [Some(3), Some(4), Some(4)],
-        [None, None, Some(4)],
+        [Some(2), Some(3), Some(3)],
+        [None, None, Some(3)],
     ] {
         let result = Play::of_messages().send(A, enveloped(), envelopes(times));
         assert!(matches!(result, Err(Mismatch::CommitTime(..))), "{times:?}");
@@ -252,17 +239,17 @@ fn an_envelope_has_the_offsets_and_the_commit_time_of_its_message() {
 fn since_starts_at_the_first_record_that_is_new_enough() {
     let pages = [page(0, 6, "[1,2,3]"), page(4, 6, "[3]"), page(6, 6, "[]")];
     for (is_known, since_ms, tail, valid) in [
-        (false, 2500, None, [true, false, false]),
-        (false, 3001, None, [true, true, false]),
-        (true, 3000, None, [true, false, false]),
-        (true, 3001, None, [false, true, false]),
-        (false, 4500, None, [false, false, true]),
-        (false, 2500, Some(1), [false, true, false]),
+        (false, 1500, None, [true, false, false]),
+        (false, 2001, None, [true, true, false]),
+        (true, 2000, None, [true, false, false]),
+        (true, 2001, None, [false, true, false]),
+        (false, 3500, None, [false, false, true]),
+        (false, 1500, Some(1), [false, true, false]),
     ] {
         let is_valid = |reply: OwnReply| {
             let mut play = Play::of_messages();
             if is_known {
-                let times = envelopes([Some(3), Some(3), Some(4)]);
+                let times = envelopes([Some(2), Some(2), Some(3)]);
                 play.accepts(with(read(), |it| it.envelope = true), times);
             }
             let call = with(read(), |it| (it.since_ms, it.tail) = (Some(since_ms), tail));

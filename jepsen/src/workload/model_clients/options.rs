@@ -231,7 +231,7 @@ impl<'a> Chooser<'a> {
         let now_ms = transport.epoch_ms()? + transport.wall_clock_ms();
         let times = &self.worlds.likely().times;
         let appends = self.stream().into_iter().flat_map(|stream| &stream.appends);
-        let known: Vec<u64> = appends.filter_map(|append| *times.get(&append.event)?).collect();
+        let known: Vec<u64> = appends.filter_map(|append| times.get(&append.event).copied()).collect();
         Some(match self.task.rng.random_range(0..10) {
             0 => self.pick(&[0, now_ms + 60_000]),
             1..7 if !known.is_empty() => self.pick(&known) + self.pick(&[0, 1]),
