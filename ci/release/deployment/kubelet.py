@@ -46,7 +46,7 @@ class Container:
                 for key, value in data_of(f"secrets/{secret['secretName']}", secret).items():
                     (mounts[volume["name"]] / key).write_bytes(base64.b64decode(value))
         image = {"HOLDFAST_SERVER_LISTEN": f"{self.ip}:4437", "HOLDFAST_SERVER_DATA_DIR": "/var/lib/holdfast"}
-        is_earlier = self.spec["image"].endswith((":0.3.0", ":earlier"))
+        is_earlier = self.spec["image"].endswith(":0.6.0")
         previous = os.environ.get("HOLDFAST_PREVIOUS") if is_earlier else None
         if is_earlier and not previous:
             # The current binary stands in for one that was open by default.

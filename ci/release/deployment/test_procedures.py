@@ -102,7 +102,7 @@ class Procedures(unittest.TestCase):
 
     def test_a_release_of_the_previous_chart_upgrades_in_place(self):
         self.create_rules()
-        run(f"helm install holdfast {WORK}/0.6.0/{CHART} --set {RULES},image.tag=earlier")
+        run(f"helm install holdfast {WORK}/0.6.0/{CHART} --set {RULES}")
         self.write()
         run(f"helm upgrade holdfast {CHART} --reuse-values --dry-run=server")
         upgrade("image.tag=next", "remove settings of access")
@@ -115,7 +115,7 @@ class Procedures(unittest.TestCase):
         self.assert_kept(1, 2, 3)
 
     def test_a_degraded_release_of_the_previous_chart_can_switch_its_strategy(self):
-        run(f"helm install holdfast {WORK}/0.3.0/{CHART}")
+        run(f"helm install holdfast {WORK}/0.6.0/{CHART}")
         self.write()
         run(f"helm upgrade holdfast {CHART} --reuse-values", "these values have no access rules")
         self.stop_machine()
@@ -130,7 +130,7 @@ class Procedures(unittest.TestCase):
         run(f"helm upgrade holdfast {CHART} --reuse-values")
 
     def test_the_manifest_stops_no_second_pod(self):
-        run(f"kubectl apply --filename {WORK}/0.3.0/packaging/kubernetes.yaml")
+        run(f"kubectl apply --filename {WORK}/0.6.0/packaging/kubernetes.yaml")
         self.write()
         before = uids(2, 3)
         run("kubectl apply --filename packaging/kubernetes.yaml")
@@ -148,7 +148,7 @@ class Procedures(unittest.TestCase):
         run(f"{RESTART},apps.kubernetes.io/pod-index=1")
         self.assertEqual(restart.wait(600), 0)
         self.assert_kept(1, 2, 3)
-        self.assertNotIn("0.3.0", ready())
+        self.assertNotIn("0.6.0", ready())
 
     def test_pods_that_are_all_unready_are_replaced(self):
         apply_template(f"{OPEN},storage.updateStrategy=OnDelete,env.HOLDFAST_HTTP_MAX_BODY=invalid")
