@@ -5,7 +5,7 @@ import { describe, it } from "node:test";
 import { Holdfast } from "@holdfast/client";
 import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
 
-import { ending, gate, toArray, TOGETHER, urls } from "./cluster.mjs";
+import { ending, gate, TOGETHER, urls } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
 import { never, page } from "./servers.mjs";
 
@@ -39,7 +39,7 @@ const CALLS = {
   fork: (client, signal) => client.fork(NAME, "aborted/2", { signal }),
   snapshot: (client, signal) => client.snapshot(NAME, "0", {}, { signal }),
   cancel: (client, signal) => client.cancel(NAME, { signal }),
-  list: (client, signal) => toArray(client.list("aborted", { signal })),
+  list: (client, signal) => Array.fromAsync(client.list("aborted", { signal })),
   respond: (client, signal) => client.respond(NAME, never, { signal }),
   handleWebhook: (client, signal) => client.handleWebhook(WEBHOOK, never, { signal }),
   "answer with a webhook": (client, signal) => client.answer("aborted/*", never, { webhook: "http://127.0.0.1", signal }),
@@ -70,12 +70,12 @@ const CALLS = {
 
 /** An abort is the regular end of these, so they resolve. */
 const LOOPS = {
-  history: (client, signal) => toArray(client.history(NAME, { signal })),
-  follow: (client, signal) => toArray(client.follow({ streams: [NAME, "aborted/2"], signal })),
+  history: (client, signal) => Array.fromAsync(client.history(NAME, { signal })),
+  follow: (client, signal) => Array.fromAsync(client.follow({ streams: [NAME, "aborted/2"], signal })),
   work: (client, signal) => client.work("aborted", never, { signal }),
   answer: (client, signal) => client.answer("aborted/*", never, { signal }),
-  "chat().follow": (client, signal) => toArray(client.chat(NAME).follow({ signal })),
-  "chat().follow with heartbeats": (client, signal) => toArray(client.chat(NAME).follow({ heartbeatMs: 10, signal })),
+  "chat().follow": (client, signal) => Array.fromAsync(client.chat(NAME).follow({ signal })),
+  "chat().follow with heartbeats": (client, signal) => Array.fromAsync(client.chat(NAME).follow({ heartbeatMs: 10, signal })),
 };
 
 /** These send no request, or take no signal and end after `retryMs`. */

@@ -10,14 +10,14 @@ import { streamText } from "ai";
 import { MockLanguageModelV3 } from "ai/test";
 
 import {
-  collect, create, during, ending, gate, status, subscribe, subscription, toArray, TOGETHER, until, urls, values,
+  collect, create, during, ending, gate, status, subscribe, subscription, TOGETHER, until, urls, values,
 } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
 import { never, page, serve } from "./servers.mjs";
 
 const holdfast = new Holdfast({ urls });
 const hasText = (stream, text) => until(async () => (await (await fetch(holdfast.url(stream))).text()) === text);
-const valuesOf = async (updates) => (await toArray(updates)).flatMap(({ messages }) => values(messages));
+const valuesOf = async (updates) => (await Array.fromAsync(updates)).flatMap(({ messages }) => values(messages));
 
 /** Asks a question, and starts a pool that answers it in the stream `answers/ID`. */
 async function ask(test, id, source, { settings, respond, work, client = holdfast } = {}) {
@@ -238,7 +238,7 @@ describe("answers", TOGETHER, patient(() => {
     it("passes errors and cancellations through a resumable stream", async () => {
       const context = createResumableStreamContext({ holdfast, keyPrefix: "sdk", onError() {} });
       const failed = await context.createNewResumableStream("1", () => events(generate(failure)).pipeThrough(new TextDecoderStream()));
-      await assert.rejects(toArray(failed), { code: "response_incomplete" });
+      await assert.rejects(Array.fromAsync(failed), { code: "response_incomplete" });
       let signal;
       await context.createNewResumableStream("2", (given) => ((signal = given), new ReadableStream()));
       await holdfast.cancel("sdk/2");

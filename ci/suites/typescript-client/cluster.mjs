@@ -91,9 +91,3 @@ export function gate() {
   let open;
   return { opened: new Promise((resolve) => { open = resolve; }), open };
 }
-
-export async function toArray(iterable) {
-  const items = [];
-  for await (const item of iterable) items.push(item);
-  return items;
-}

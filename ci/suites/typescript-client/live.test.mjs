@@ -14,7 +14,6 @@ import {
   gate,
   range,
   remove,
-  toArray,
   TOGETHER,
   trim,
   until,
@@ -37,7 +36,7 @@ describe("shared connection", TOGETHER, () => {
     const loops = streams.flatMap((stream) =>
       [1, 3].map((last) => ({ stream, last, ...collect(client.history(stream, { last, signal })) })),
     );
-    await assert.rejects(toArray(client.history("shared//invalid", { last: 1 })), { status: 400 });
+    await assert.rejects(Array.fromAsync(client.history("shared//invalid", { last: 1 })), { status: 400 });
     for (const { stream, last, sees } of loops) await sees(stream, range(4 - last, 4));
     await until(
       () =>
@@ -56,7 +55,7 @@ describe("shared connection", TOGETHER, () => {
       const writer = holdfast.writer(stream, { contentType, create: true });
       const offsets = await Promise.all(chunks.map((chunk) => writer.append(chunk)));
       await writer.close();
-      const loops = await Promise.all(offsets.map((next) => toArray(holdfast.history(stream, { from: { next } }))));
+      const loops = await Promise.all(offsets.map((next) => Array.fromAsync(holdfast.history(stream, { from: { next } }))));
       const texts = loops.map((updates) =>
         updates
           .flatMap(({ messages }) => values(messages))
@@ -82,7 +81,7 @@ describe("shared connection", TOGETHER, () => {
     await Promise.all([append("stalled/fast", [1]), close("stalled/slow")]);
     await fast.sees("stalled/fast", [1]);
     assert.deepEqual(
-      (await toArray(slow)).flatMap(({ messages }) => messages.map(({ value }) => value.number)),
+      (await Array.fromAsync(slow)).flatMap(({ messages }) => messages.map(({ value }) => value.number)),
       range(0, count),
     );
   });
@@ -169,7 +168,7 @@ describe("snapshots", TOGETHER, () => {
     }
     await trim("state/a", { total: 7 });
     await close("state/a", [5]);
-    const updates = (await toArray(history)).map(({ type, messages }) => [type, ...values(messages)]);
+    const updates = (await Array.fromAsync(history)).map(({ type, messages }) => [type, ...values(messages)]);
     assert.deepEqual(updates, [
       ["snapshot", { total: 7 }],
       ["messages", 5],

@@ -4,7 +4,7 @@ import { describe, it } from "node:test";
 
 import { Holdfast } from "@holdfast/client";
 
-import { append, close, collect, create, during, gate, range, remove, toArray, TOGETHER, trim, until, urls } from "./cluster.mjs";
+import { append, close, collect, create, during, gate, range, remove, TOGETHER, trim, until, urls } from "./cluster.mjs";
 import { never, rejection } from "./servers.mjs";
 
 describe("gaps", TOGETHER, () => {
@@ -38,7 +38,7 @@ describe("gaps", TOGETHER, () => {
     const body = JSON.stringify({ streams: { "gaps/skipped": second } });
     const client = new Holdfast({ urls, fetch: (url, init) => fetch(url, init.body ? { ...init, body } : init) });
     for (const from of [undefined, { next: first }]) {
-      await assert.rejects(toArray(client.history("gaps/skipped", { from })), { message: /has skipped/ });
+      await assert.rejects(Array.fromAsync(client.history("gaps/skipped", { from })), { message: /has skipped/ });
     }
   });
 });
@@ -112,7 +112,7 @@ describe("independence", TOGETHER, () => {
     let connected = 0;
     for (const number of range(0, 100)) collect(client.history(`open/${number}`, { signal, onConnection: () => connected++ }));
     await until(() => connected === 100);
-    for (let loops = 0; loops < 3; loops++) await toArray(client.history("new"));
+    for (let loops = 0; loops < 3; loops++) await Array.fromAsync(client.history("new"));
     assert.deepEqual(sizes, [100, 1, 1, 1]);
   });
 
@@ -120,7 +120,7 @@ describe("independence", TOGETHER, () => {
     const holdfast = new Holdfast({ urls });
     await create("compact/a", [1, "é😀", { a: [null] }]);
     await close("compact/a", [[2], 3]);
-    const updates = await toArray(holdfast.history("compact/a", { last: 4 }));
+    const updates = await Array.fromAsync(holdfast.history("compact/a", { last: 4 }));
     assert.deepEqual(updates.flatMap(({ messages }) => messages), await holdfast.read("compact/a", { last: 4 }));
   });
 });

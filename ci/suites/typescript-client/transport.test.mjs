@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Holdfast } from "@holdfast/client";
 
-import { create, during, ending, gate, range, read, subscribe, toArray, TOGETHER, until, urls } from "./cluster.mjs";
+import { create, during, ending, gate, range, read, subscribe, TOGETHER, until, urls } from "./cluster.mjs";
 import { JWT_ACCESS, sign, startNode } from "./nodes.mjs";
 import { never, page, rejection, serve } from "./servers.mjs";
 
@@ -129,7 +129,7 @@ describe("transport", TOGETHER, () => {
     it("fails at once if no node has a trusted certificate, and otherwise uses one that has", async () => {
       const untrusted = () => Promise.reject(new TypeError("fetch failed", { cause: new Error("self-signed certificate") }));
       const client = new Holdfast({ urls, fetch: untrusted });
-      const calls = [client.respond("tls/1", []), client.respond("tls/2", []), toArray(client.history("tls/1")), client.work("tls", () => {})];
+      const calls = [client.respond("tls/1", []), client.respond("tls/2", []), Array.fromAsync(client.history("tls/1")), client.work("tls", () => {})];
       await Promise.all(calls.map((call) => assert.rejects(call, { code: "unreachable", message: /NODE_EXTRA_CA_CERTS/ })));
       await new Holdfast({ urls, fetch: (url, init) => (url.startsWith(urls[0]) ? untrusted() : fetch(url, init)) }).respond("tls/1", []);
     });
@@ -144,7 +144,7 @@ describe("transport", TOGETHER, () => {
       await keeping.stream("redirects/1").append("2");
       await assert.rejects(changing.writer("redirects/1").append(3), { code: "redirected" });
       await assert.rejects(changing.stream("redirects/1").append("3"), { code: "redirected" });
-      await assert.rejects(toArray(changing.history("redirects/1")), { code: "redirected" });
+      await assert.rejects(Array.fromAsync(changing.history("redirects/1")), { code: "redirected" });
       assert.deepEqual(await read("redirects/1"), [1, 2]);
     });
 

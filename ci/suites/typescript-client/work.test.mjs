@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Holdfast, Park, RetryLater } from "@holdfast/client";
 
 import {
-  append, create, gate, range, remove, status, subscribe, subscription, toArray, TOGETHER, trim, until, urls,
+  append, create, gate, range, remove, status, subscribe, subscription, TOGETHER, trim, until, urls,
 } from "./cluster.mjs";
 import { JWT_ACCESS, sign, startNode } from "./nodes.mjs";
 import { patient } from "./patience.mjs";
@@ -263,7 +263,7 @@ describe("work", TOGETHER, () => {
 
   it("creates and controls a subscription to existing data and closes", async (test) => {
     const holdfast = new Holdfast({ urls });
-    assert.deepEqual(await toArray(holdfast.list("managed")), []);
+    assert.deepEqual(await Array.fromAsync(holdfast.list("managed")), []);
     for (const name of ["a", "b"]) await create(`managed/${name}`, [1]);
     const config = { pattern: "managed/*", wake_stream: "wake/managed", start: "earliest", wake_on_close: true };
     await assert.rejects(holdfast.subscription("managed").create({ ...config, start: undefined }), /start must be/);
@@ -285,7 +285,7 @@ describe("work", TOGETHER, () => {
     await until(() => closes.length === 2);
     await drained("managed", workers, 1);
     assert.deepEqual([workers.handled, closes], [{ "managed/a": [1] }, ["cancelled", "cancelled"]]);
-    const listed = (await toArray(holdfast.list("managed/"))).map(({ stream, closeReason }) => [stream, closeReason]);
+    const listed = (await Array.fromAsync(holdfast.list("managed/"))).map(({ stream, closeReason }) => [stream, closeReason]);
     assert.deepEqual(listed, [["managed/a", "cancelled"], ["managed/b", undefined]]);
     await workers.stop();
     await managed.delete();

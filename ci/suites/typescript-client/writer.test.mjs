@@ -8,7 +8,7 @@ import { createResumableStreamContext } from "@holdfast/client/resumable-stream"
 import { DefaultChatTransport, readUIMessageStream, streamText, UI_MESSAGE_STREAM_HEADERS } from "ai";
 import { MockLanguageModelV3 } from "ai/test";
 
-import { close, create, ending, gate, range, read, remove, toArray, TOGETHER, until, urls, values } from "./cluster.mjs";
+import { close, create, ending, gate, range, read, remove, TOGETHER, until, urls, values } from "./cluster.mjs";
 import { patient } from "./patience.mjs";
 import { page, rejection } from "./servers.mjs";
 
@@ -45,7 +45,7 @@ describe("writer", TOGETHER, () => {
     const sent = range(0, 200).map((n) => [n, [n, []], { text: `é😀 \n\u0001"${n}` }, null, "\ud800"][n % 5]);
     const offsets = await Promise.all(sent.map((value) => writer.append(value)));
     assert.deepEqual(await writer.close(), { closeReason: "complete", offset: offsets.at(-1) });
-    const messages = (await toArray(holdfast.history("writer/faults"))).flatMap(({ messages }) => messages);
+    const messages = (await Array.fromAsync(holdfast.history("writer/faults"))).flatMap(({ messages }) => messages);
     assert.deepEqual([values(messages), messages.map(({ next }) => next)], [sent, offsets]);
     await assert.rejects(writer.append(1), TypeError);
   });
@@ -319,7 +319,7 @@ describe("resumable-stream", TOGETHER, () => {
     const finish = gate();
     let starts = 0;
     const make = () => (starts++, ReadableStream.from(["ab", "cd", finish.opened]));
-    const text = async (stream) => (await toArray(stream)).join("");
+    const text = async (stream) => (await Array.fromAsync(stream)).join("");
     assert.deepEqual(
       [await context().hasExistingStream("race"), await context().resumeExistingStream("race")],
       [null, undefined],
@@ -339,7 +339,7 @@ describe("resumable-stream", TOGETHER, () => {
   it("fails the readers of a response that has failed", async () => {
     const reported = gate();
     const stream = await context({ onError: reported.open }).resumableStream("failed", () => assert.fail("overloaded"));
-    await assert.rejects(toArray(stream), { code: "response_incomplete" });
+    await assert.rejects(Array.fromAsync(stream), { code: "response_incomplete" });
     assert.match((await reported.opened).message, /overloaded/);
   });
 });
