@@ -316,12 +316,9 @@ fn report_usage(error: &clap::Error) -> ExitCode {
 
 /// Runs a command that sends requests to the server of `HOLDFAST_URL`.
 fn run_client<F: Future<Output = u8>>(command: impl FnOnce(Variables, IoStreams) -> F) -> ExitCode {
-    let run = || Ok(ExitCode::from(run_client_command(command)?));
-    run().unwrap_or_else(Failure::report)
-}
-
-fn run_client_command<F: Future<Output = u8>>(command: impl FnOnce(Variables, IoStreams) -> F) -> Result<u8, Failure> {
-    rt::block_on(command(settings::client_variables()?, standard_streams())).map_err(no_runtime(Failure::failed))
+    let run = |variables| rt::block_on(command(variables, standard_streams())).map_err(no_runtime(Failure::failed));
+    let code = settings::client_variables().and_then(run);
+    code.map_or_else(Failure::report, ExitCode::from)
 }
 
 fn standard_streams() -> IoStreams {

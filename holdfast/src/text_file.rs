@@ -42,18 +42,14 @@ fn lines(text: &str) -> impl Iterator<Item = &str> {
 
 /// Decodes UTF-8, or the UTF-16 that `>` writes in Windows PowerShell, and removes a byte order mark.
 pub(crate) fn decode(bytes: &[u8]) -> io::Result<String> {
-    let unit: fn([u8; 2]) -> u16 = match (wide_encoding(bytes), bytes) {
+    let text = match (wide_encoding(bytes), bytes) {
         (None, _) => return utf8(bytes),
         (Some("UTF-32"), _) => return Err(invalid("the file is UTF-32")),
-        (Some(_), [0xfe, 0xff, ..] | [0, ..]) => u16::from_be_bytes,
-        (Some(_), _) => u16::from_le_bytes,
+        (Some(_), [0xfe, 0xff, ..] | [0, ..]) => String::from_utf16be(bytes),
+        (Some(_), _) => String::from_utf16le(bytes),
     };
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    match String::from_utf16(&units) {
-        Ok(text) if rest.is_empty() => Ok(without_mark(&text).to_owned()),
-        _ => Err(invalid("the file is truncated or invalid UTF-16")),
-    }
+    let text = text.map_err(|_| invalid("the file is truncated or invalid UTF-16"))?;
+    Ok(without_mark(&text).to_owned())
 }
 
 fn utf8(bytes: &[u8]) -> io::Result<String> {

@@ -1,4 +1,4 @@
-//! Requests that create, close, delete and inspect streams and buckets.
+//! Requests that close, delete and inspect streams and buckets, and the report of a change.
 
 use std::io::Write;
 
@@ -104,17 +104,6 @@ pub(super) async fn peek(server: &Server, request: Builder) -> Result<Result<Res
         Err(failure) if failure.status().is_none() && !failure.is_transient() => Err(failure),
         result => Ok(result),
     }
-}
-
-/// Creates a stream.
-pub(super) async fn create(
-    server: &Server,
-    target: &Uri,
-    request: impl Fn() -> Builder,
-    io: &mut IoStreams,
-) -> Result<(), Failure> {
-    let response = retry::call(server, request, io).await?;
-    Done::of_put(response.status()).report(server, target, response.headers(), io)
 }
 
 pub(super) async fn close(server: &Server, target: &Uri, reason: &str, io: &mut IoStreams) -> Result<(), Failure> {

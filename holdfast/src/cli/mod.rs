@@ -87,7 +87,7 @@ use failure::Failure;
 pub(crate) use health::HealthArgs;
 use http::{Request, Uri, request::Builder};
 use net::clock::{Clock, SystemClock};
-use node_transfer::client::{failure, target};
+use node_transfer::client::{failure, headers::with, target};
 use printer::{Columns, Printer};
 use retention::{RetentionArgs, RetentionChange};
 use source::{Position, WindowArgs};
@@ -257,22 +257,12 @@ impl CreateArgs {
     }
 
     fn request(&self, target: &Uri) -> Builder {
-        let mut request = Request::put(target).header("content-type", media_type(&self.content_type));
-        if let Some(mode) = &self.mode {
-            request = request.header("stream-mode", mode);
-        }
-        if let Some(seconds) = self.ttl {
-            request = request.header("stream-ttl", seconds);
-        }
-        if let Some(time) = &self.expires_at {
-            request = request.header("stream-expires-at", time);
-        }
-        if let Some(seconds) = self.idle_timeout {
-            request = request.header("stream-idle-timeout", seconds);
-        }
-        if self.closed {
-            request = request.header("stream-closed", "true");
-        }
+        let request = Request::put(target).header("content-type", media_type(&self.content_type));
+        let request = with(request, "stream-mode", self.mode.as_ref());
+        let request = with(request, "stream-ttl", self.ttl);
+        let request = with(request, "stream-expires-at", self.expires_at.as_ref());
+        let request = with(request, "stream-idle-timeout", self.idle_timeout);
+        let request = with(request, "stream-closed", self.closed.then_some(true));
         self.retention.add_to(request)
     }
 }
@@ -445,7 +435,8 @@ impl StreamCommand {
                     .transpose()
                     .map_err(invalid)?;
                 let target = target(&args.stream)?;
-                manage::create(&server, &target, || args.request(&target), io).await?;
+                let response = retry::call(&server, || args.request(&target), io).await?;
+                manage::Done::of_put(response.status()).report(&server, &target, response.headers(), io)?;
                 args.warnings().for_each(|warning| io.warn(warning));
                 Ok(())
             }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use http::{Request, Uri, request::Builder};
+use node_transfer::client::headers::with;
 
 use super::{
     IoStreams,
@@ -25,12 +26,7 @@ pub(super) struct RetentionArgs {
 
 impl RetentionArgs {
     pub(super) fn add_to(&self, request: Builder) -> Builder {
-        let text = |limit: Option<u64>| limit.map(|limit| limit.to_string());
-        with_limits(
-            request,
-            text(self.retention_age).as_deref(),
-            text(self.retention_bytes).as_deref(),
-        )
+        with_limits(request, self.retention_age, self.retention_bytes)
     }
 }
 
@@ -91,12 +87,7 @@ fn or_none(text: &str, parse: fn(&str) -> Result<u64, units::UnitError>) -> Resu
     }
 }
 
-fn with_limits(mut request: Builder, age: Option<&str>, bytes: Option<&str>) -> Builder {
-    if let Some(age) = age {
-        request = request.header("stream-retention-age", age);
-    }
-    if let Some(bytes) = bytes {
-        request = request.header("stream-retention-bytes", bytes);
-    }
-    request
+fn with_limits<T: ToString>(request: Builder, age: Option<T>, bytes: Option<T>) -> Builder {
+    let request = with(request, "stream-retention-age", age);
+    with(request, "stream-retention-bytes", bytes)
 }

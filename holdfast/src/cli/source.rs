@@ -2,6 +2,7 @@
 
 use clap::Args;
 use http::{HeaderMap, Request, Uri, request::Builder};
+use node_transfer::client::headers::with;
 
 use super::{
     IoStreams,
@@ -106,10 +107,7 @@ impl Position {
         let mut query = vec![("offset", self.offset.as_str())];
         query.extend(live.map(|live| ("live", live)));
         let request = Request::get(target::with_query(&self.target, &query)?);
-        Ok(match &self.incarnation {
-            Some(incarnation) => request.header("stream-incarnation", incarnation),
-            None => request,
-        })
+        Ok(with(request, "stream-incarnation", self.incarnation.as_ref()))
     }
 
     /// Binds later requests to the incarnation of this response.

@@ -129,12 +129,7 @@ fn dropped_notice(lines: u64) -> Vec<u8> {
 /// Logs a panic, and waits until it is written: the process may be about to abort.
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let place = panic.location().map(ToString::to_string).unwrap_or_default();
-    let payload = panic.payload();
-    let reason = payload
-        .downcast_ref::<&str>()
-        .copied()
-        .or_else(|| payload.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("unknown reason");
+    let reason = panic.payload_as_str().unwrap_or("unknown reason");
     let mut notice = Notice::new(Level::ERROR, "panicked", format!("panicked at {place}: {reason}"));
     // Captured if RUST_BACKTRACE is set.
     let backtrace = Backtrace::capture();

@@ -11,9 +11,9 @@ use node_dataplane::copy_api::{self, CopySource, CopyStatus, IF_UNMODIFIED, Impo
 
 use crate::{
     CHANGED, Failure, Report, SourceStream, StreamInfo,
-    client::{response::header, target},
+    client::{headers::with, response::header, target},
     conflict, lineage, messages,
-    model::{number, with},
+    model::number,
     pieces::{Piece, Pieces},
     server_stream::ServerStream,
     turn::{LARGE, Turn},

@@ -9,7 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Failure, Protection, SubscriptionItem,
-    client::response::{header, is_true},
+    client::{
+        headers::with,
+        response::{header, is_true},
+    },
     lineage,
 };
 
@@ -168,14 +171,6 @@ impl From<&StreamState> for StreamInfo {
 
 pub(super) fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
     node_model::stream::byte_offset(header(headers, name)?)
-}
-
-/// Adds a header if it has a value.
-pub(super) fn with(request: Builder, name: &str, value: Option<impl ToString>) -> Builder {
-    match value {
-        Some(value) => request.header(name, value.to_string()),
-        None => request,
-    }
 }
 
 impl Limits {

@@ -87,7 +87,7 @@ impl<'a> Pass<'a> {
         if let (Some(from), Some(to)) = (self.from.capabilities().await?, self.to.capabilities().await?) {
             return Ok(from.cluster == to.cluster);
         }
-        // Earlier versions do not name their cluster, but no two clusters have a stream with the same incarnation.
+        // A proxy may hide the route that names the cluster, but no two clusters have the same incarnation of a stream.
         let Some(name) = self.survey.doubtful.first().or_else(|| self.survey.pending.first()) else {
             return Ok(false);
         };

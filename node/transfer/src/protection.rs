@@ -60,7 +60,7 @@ impl Protection {
         let revoked = capabilities.and_then(|server| server.revoked_tokens.clone());
         let is_protected = match capabilities.and_then(|server| server.is_protected) {
             Some(is_protected) => Some(is_protected),
-            // The server is of an earlier version, or the token may only write.
+            // The server runs 0.6.0, or the token may only write.
             None => (own_access(remote).await?).and_then(|own| own["access_control"].as_bool()),
         };
         Ok(is_protected.map(|is_protected| Self { is_protected, revoked }))

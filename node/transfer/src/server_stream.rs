@@ -11,6 +11,7 @@ use node_dataplane::copy_api::{AppendInfo, CopyOrigin, Page, ProducerPage, Versi
 use crate::{
     CHANGED, Failure, Notice, PIECE_BYTES, Remote, SnapshotInfo, SourceStream, StreamInfo,
     client::{
+        headers::with,
         remote::{LINEARIZABLE, ResponseLimit, found},
         response::{header, next_offset},
         target,
@@ -18,7 +19,7 @@ use crate::{
     foreign::ForeignReader,
     lineage,
     messages::ArrayDecoder,
-    model::{number, with},
+    model::number,
     pieces::PIECE,
     text::counted,
     turn::{LARGE, Turn},

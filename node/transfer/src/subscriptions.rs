@@ -58,7 +58,7 @@ pub struct Position {
     path: String,
     link_type: String,
     acked_offset: String,
-    /// Version 0.4.0 reports neither this nor the next field.
+    /// Other servers and archives of version 1 have neither this nor the next field.
     #[serde(default)]
     incarnation: Option<String>,
     #[serde(default)]

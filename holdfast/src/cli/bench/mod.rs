@@ -13,7 +13,7 @@ use super::{
     IoStreams, ServerArgs, Variables,
     client::Server,
     failure::Failure,
-    finish, target,
+    target,
     units::{self, UnitError},
 };
 use load::{append, read, tail};
@@ -126,13 +126,9 @@ impl Streams {
 
 impl BenchArgs {
     /// Runs the command and returns the exit code.
-    pub(crate) async fn run(self, variables: Variables, mut io: IoStreams) -> u8 {
-        let json = self.server.json;
-        let result = match Server::new(&self.server, variables) {
-            Ok(server) => self.command.measure(server, &mut io).await,
-            Err(failure) => Err(failure),
-        };
-        finish(result, json, &mut io)
+    pub(crate) async fn run(self, variables: Variables, io: IoStreams) -> u8 {
+        let measure = async |server: Server, io: &mut IoStreams| self.command.measure(server, io).await;
+        self.server.run(variables, io, measure).await
     }
 }
 

@@ -24,8 +24,7 @@ pub(super) async fn run(
             Request::post(&target)
         }
     };
-    let response = retry::call(server, request, io).await;
-    let mut body = response?.into_body();
+    let mut body = retry::call(server, request, io).await?.into_body();
     let mut erasure: Erasure = parse(&body)?;
     // A periodic erasure begins without a request.
     let (number, mut shown) = (erasure.requested.max(erasure.number), String::new());

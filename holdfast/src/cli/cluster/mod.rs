@@ -339,8 +339,7 @@ async fn reset_time(server: &Server, confirm: ConfirmArgs, io: &mut IoStreams) -
 async fn rotate_webhook_key(server: &Server, wait: bool, io: &mut IoStreams) -> Result<(), Failure> {
     let target = url(server, "rotate-webhook-key")?;
     let published = repeat::published_keys(server).await?;
-    let response = retry::call(server, || Request::post(&target), io).await;
-    let body = response?.into_body();
+    let body = retry::call(server, || Request::post(&target), io).await?.into_body();
     let rotation: Rotation = parse(&body)?;
     if published.contains(&rotation.kid) {
         io.warn("this rotation was already in progress; nothing changed");

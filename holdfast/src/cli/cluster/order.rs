@@ -64,8 +64,7 @@ fn print_warnings(server: &Server, checked: &[u8], io: &mut IoStreams) -> Result
 }
 
 async fn dry_run(server: &Server, order: &AdminRequest, io: &mut IoStreams) -> Result<(), Failure> {
-    let response = post(server, "operations/check", order).await;
-    let response = response?;
+    let response = post(server, "operations/check", order).await?;
     print_warnings(server, response.body(), io)?;
     match server.json {
         true => print_json(response.body(), io),

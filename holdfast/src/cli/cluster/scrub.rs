@@ -16,8 +16,7 @@ const QUIET_POLLS: u32 = 2;
 
 pub(super) async fn run(server: &Server, skip_s3: bool, io: &mut IoStreams) -> Result<(), Failure> {
     let route = format!("{}?s3={}", url(server, "scrub")?, !skip_s3);
-    let response = server.call(Request::post(route), "").await;
-    let mut body = response?.into_body();
+    let mut body = server.call(Request::post(route), "").await?.into_body();
     let mut scrub: ClusterScrub = parse(&body)?;
     let running = scrub.nodes.iter().filter(|node| node.state == ScrubState::Running);
     let started: Vec<_> = running.map(|node| node.node).collect();

@@ -17,6 +17,7 @@ mod state;
 
 use clap::Args;
 use holdfast_hot_path::decode::{json_member, json_messages};
+use node::stream::Offset;
 
 use super::{
     IoStreams,
@@ -25,7 +26,7 @@ use super::{
     failure::Failure,
     target, units,
 };
-use plan::{Goal, Offset, Plan, plan};
+use plan::{Goal, Plan, plan};
 use report::{Published, Report};
 use requests::{Incarnation, is_conflict};
 use state::State;

@@ -1,16 +1,6 @@
 //! What a compaction has to do, given the offsets of its stream.
 
-use std::fmt;
-
-/// An offset. Holdfast's offsets count bytes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Offset(pub(super) u64);
-
-impl fmt::Display for Offset {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:020}", self.0)
-    }
-}
+use node::stream::Offset;
 
 /// The offsets of a stream at one moment.
 #[derive(Debug, Clone, Copy)]

@@ -5,9 +5,9 @@ use std::io::Write;
 use http::Uri;
 use serde_json::json;
 
-use node::stream::{IncarnationToken, PrintedOffset};
+use node::stream::{IncarnationToken, Offset, PrintedOffset};
 
-use super::plan::{Offset, Offsets};
+use super::plan::Offsets;
 use crate::cli::{IoStreams, failure::Failure};
 
 /// A snapshot that this command has published.
@@ -48,7 +48,7 @@ impl Report {
     ) -> Result<(), Failure> {
         let (ended, summary) = self.summary();
         if is_json {
-            let printed = |offset: Offset| PrintedOffset(node::stream::Offset(offset.0), token).to_string();
+            let printed = |offset: Offset| PrintedOffset(offset, token).to_string();
             return io.print(json!({
                 "ended": ended,
                 "url": url.to_string(),

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use http::{HeaderMap, Method, Request, Response, Uri};
 
-use node::stream::IncarnationToken;
+use node::stream::{IncarnationToken, Offset};
+use node_transfer::client::remote::LINEARIZABLE;
 
-use super::plan::{Offset, Offsets};
+use super::plan::Offsets;
 use crate::cli::{
     IoStreams,
     client::{Server, header, is_json},
@@ -17,9 +18,6 @@ use crate::cli::{
 
 /// How much is read and buffered at once: 1 MiB.
 const PAGE_BYTES: &str = "1048576";
-
-/// A stale replica would report offsets that no longer hold.
-const LINEARIZABLE: (&str, &str) = ("consistency", "linearizable");
 
 /// One incarnation of a JSON stream.
 pub(super) struct Incarnation<'a> {

@@ -26,8 +26,7 @@ pub(super) async fn run(server: &Server, limit: Option<usize>, io: &mut IoStream
         let mut query = vec![("limit", page_len.as_str())];
         query.extend(after.as_deref().map(|after| ("after", after)));
         let target = target::with_query(&url, &query)?;
-        let response = retry::call(server, || Request::get(&target), io).await;
-        let response = response?;
+        let response = retry::call(server, || Request::get(&target), io).await?;
         let page: SubscriptionPage = parse(response.body())?;
         if let groups @ [_, ..] = &page.unavailable_groups[..] {
             let groups: Vec<_> = groups.iter().map(ToString::to_string).collect();

@@ -52,8 +52,7 @@ impl RevokeArgs {
 async fn revoke(server: &Server, name: &str, io: &mut IoStreams) -> Result<(), Failure> {
     let url = target::stream(&server.url, "/cluster/revoke-token")?;
     let body = json!(RevokeToken { name: name.to_owned() }).to_string();
-    let response = retry::call_with_body(server, || Request::post(&url), body.into(), io).await;
-    let response = response?;
+    let response = retry::call_with_body(server, || Request::post(&url), body.into(), io).await?;
     if server.json {
         return io.print(parse::<Value>(response.body())?);
     }

@@ -1,9 +1,17 @@
-//! Response headers that tell a client when to ask again.
+//! Optional request headers, and the response headers that tell a client when to ask again.
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use http::{HeaderMap, HeaderName, header};
+use http::{HeaderMap, HeaderName, header, request::Builder};
 use net::clock::{Clock, SystemClock};
+
+/// Adds a header if it has a value.
+pub fn with(request: Builder, name: &str, value: Option<impl ToString>) -> Builder {
+    match value {
+        Some(value) => request.header(name, value.to_string()),
+        None => request,
+    }
+}
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     Some(headers.get(name)?.to_str().ok()?.trim())

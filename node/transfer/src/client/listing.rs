@@ -7,7 +7,6 @@ use http::{Request, Uri};
 use net::rt::Quantum;
 use node_dataplane::copy_api::Version;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::{remote::LINEARIZABLE, response, target};
 use crate::{Failure, Remote};
@@ -16,24 +15,22 @@ use crate::{Failure, Remote};
 pub(crate) const PAGE: Quantum = Quantum::new(1..=1000);
 
 /// A paginated response.
-pub struct Pages {
+struct Pages {
     url: Uri,
     after: Option<String>,
     has_more: bool,
-    names: VecDeque<String>,
 }
 
 impl Pages {
-    /// Sends no request yet.
-    pub fn new(url: Uri) -> Self {
+    fn new(url: Uri) -> Self {
         Self {
             url,
             after: None,
             has_more: true,
-            names: VecDeque::new(),
         }
     }
 
+    /// `None` after the last page.
     async fn fetch(&self, remote: &Remote) -> Result<Option<Bytes>, Failure> {
         if !self.has_more {
             return Ok(None);
@@ -42,23 +39,6 @@ impl Pages {
         query.extend(self.after.as_deref().map(|after| ("after", after)));
         let url = target::with_query(&self.url, &query)?;
         Ok(Some(remote.call(|| Request::get(&url)).await?.into_body()))
-    }
-
-    /// `None` after the last page.
-    pub async fn next(&mut self, remote: &Remote) -> Result<Option<Value>, Failure> {
-        let Some(body) = self.fetch(remote).await? else {
-            return Ok(None);
-        };
-        let page: Value = response::parse(&body)?;
-        if page["unavailable_groups"].get(0).is_some() {
-            return Err(Failure::refused(
-                "no_leader",
-                "the listing is incomplete: a Raft group has no leader",
-            ));
-        }
-        let next = page["next_cursor"].as_str().map(str::to_owned);
-        self.advance(next, page["has_more"] == true)?;
-        Ok(Some(page))
     }
 
     fn advance(&mut self, next: Option<String>, has_more: bool) -> Result<(), Failure> {
@@ -71,20 +51,6 @@ impl Pages {
         self.after = next;
         Ok(())
     }
-
-    /// The field `key` of the next entry of the arrays `list`.
-    pub async fn next_name(&mut self, remote: &Remote, list: &str, key: &str) -> Result<Option<String>, Failure> {
-        let invalid = || Failure::invalid_response("the response is not a listing");
-        while self.names.is_empty()
-            && let Some(page) = self.next(remote).await.map_err(Failure::of_buckets)?
-        {
-            for entry in page[list].as_array().ok_or_else(invalid)? {
-                self.names
-                    .push_back(entry[key].as_str().ok_or_else(invalid)?.to_owned());
-            }
-        }
-        Ok(self.names.pop_front())
-    }
 }
 
 /// A stream in a listing.
@@ -94,7 +60,7 @@ pub struct Entry {
     pub stream_id: String,
     #[serde(default)]
     pub(crate) earliest_offset: u64,
-    /// Only on request, and not from earlier versions.
+    /// Only on request.
     pub(crate) version: Option<Version>,
 }
 
@@ -148,10 +114,23 @@ impl StreamPages {
 
 /// The names of the buckets that the access token may read.
 pub(crate) async fn buckets(remote: &Remote) -> Result<Vec<String>, Failure> {
+    #[derive(Deserialize)]
+    struct Page {
+        buckets: Vec<Bucket>,
+        next_cursor: Option<String>,
+        #[serde(default)]
+        has_more: bool,
+    }
+    #[derive(Deserialize)]
+    struct Bucket {
+        bucket_id: String,
+    }
     let mut pages = Pages::new(target::stream(remote.url(), "/cluster/buckets")?);
     let mut names = Vec::new();
-    while let Some(name) = pages.next_name(remote, "buckets", "bucket_id").await? {
-        names.push(name);
+    while let Some(body) = pages.fetch(remote).await.map_err(Failure::of_buckets)? {
+        let page: Page = response::parse(&body)?;
+        pages.advance(page.next_cursor, page.has_more)?;
+        names.extend(page.buckets.into_iter().map(|bucket| bucket.bucket_id));
     }
     Ok(names)
 }

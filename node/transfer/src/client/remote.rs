@@ -21,7 +21,7 @@ use crate::{Console, Failure, Notice};
 pub const LINEARIZABLE: (&str, &str) = ("consistency", "linearizable");
 
 /// How long a node may be silent before the next one is tried.
-pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(25);
+const NODE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The chunks of a response.
 pub type Body = LocalBoxStream<'static, Result<Bytes, Failure>>;
@@ -119,7 +119,7 @@ impl Remote {
         self.send(request, Bytes::new()).await
     }
 
-    /// `None` for a server without the copy routes: an earlier version, or another server of the protocol.
+    /// `None` for a server without the copy routes: another server of the protocol, or a proxy that hides them.
     pub(crate) async fn capabilities(&self) -> Result<Option<&Capabilities>, Failure> {
         let ask = || async {
             let url = target::stream(self.url(), "/v1/copy")?;

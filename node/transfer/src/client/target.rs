@@ -193,7 +193,7 @@ pub fn parse_url(text: &str) -> Option<Uri> {
 }
 
 /// The authority of a URL without its credentials.
-pub fn host_and_port(url: &Uri) -> &str {
+fn host_and_port(url: &Uri) -> &str {
     let authority = url.authority().map_or("", |authority| authority.as_str());
     authority.rsplit('@').next().unwrap_or(authority)
 }

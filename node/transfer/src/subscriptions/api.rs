@@ -9,12 +9,7 @@ use serde_json::Value;
 use super::Position;
 use crate::{
     Failure, Remote, Selection,
-    client::{
-        remote::{NODE_TIMEOUT, found},
-        response,
-        retry::Attempts,
-        target,
-    },
+    client::{remote::found, response, retry::Attempts, target},
 };
 
 /// Whether the server has no such feature: it is another implementation.
@@ -34,23 +29,20 @@ pub(super) fn or_denied<T: Default>(result: Result<T, Failure>) -> Result<T, Fai
     }
 }
 
-/// As [`Remote::send`], but it does not wait for an upgrade.
+/// [`Remote::send`] with a JSON body, unless that is null.
 async fn request(remote: &Remote, method: Method, url: &Uri, body: &Value) -> Result<Bytes, Failure> {
     let body = Bytes::from(if body.is_null() {
         String::new()
     } else {
         body.to_string()
     });
-    let mut attempts = Attempts::default();
-    loop {
-        let request = Request::builder().method(&method).uri(url);
-        let request = request.header("content-type", "application/json");
-        match remote.server.send(request, body.clone(), NODE_TIMEOUT).await {
-            Ok(response) => return Ok(response.into_body()),
-            Err(failure) if is_unsupported(&failure) => return Err(failure),
-            Err(failure) => remote.pause(&mut attempts, failure).await?,
-        }
-    }
+    let request = || {
+        Request::builder()
+            .method(&method)
+            .uri(url)
+            .header("content-type", "application/json")
+    };
+    Ok(remote.send(request, body).await?.into_body())
 }
 
 /// The ids of up to `limit` subscriptions; none if the server does not support them.
@@ -91,10 +83,7 @@ pub(super) async fn list(remote: &Remote, limit: usize) -> Result<Vec<String>, F
 }
 
 fn after(url: &Uri, cursor: Option<&str>) -> Result<Uri, Failure> {
-    cursor.map_or_else(
-        || Ok(url.clone()),
-        |cursor| target::with_query(url, &[("after", cursor)]),
-    )
+    target::with_query(url, cursor.map(|cursor| ("after", cursor)).as_slice())
 }
 
 /// One subscription of a server.

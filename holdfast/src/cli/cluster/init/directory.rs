@@ -26,8 +26,8 @@ pub(super) fn read(path: &Path) -> Result<String, Failure> {
         .map_err(|error| Failure::misused(format!("{} cannot be read: {error}", path.display())))
 }
 
-/// The numbers of the nodes that have a directory, in ascending order.
-pub(super) fn nodes(directory: &Path) -> Vec<u64> {
+/// The numbers of the nodes that have a directory, in ascending order. There is at least one.
+pub(super) fn nodes(directory: &Path) -> Result<Vec<u64>, Failure> {
     let names = fs::read_dir(directory)
         .into_iter()
         .flatten()
@@ -36,8 +36,14 @@ pub(super) fn nodes(directory: &Path) -> Vec<u64> {
     let mut nodes: Vec<u64> = names
         .filter_map(|name| name.to_str()?.strip_prefix("node")?.parse().ok())
         .collect();
+    if nodes.is_empty() {
+        let dir = directory.display();
+        return Err(Failure::misused(format!(
+            "{dir} has no nodes; name the directory that init wrote with --dir"
+        )));
+    }
     nodes.sort_unstable();
-    nodes
+    Ok(nodes)
 }
 
 /// Creates all directories with their files. After an error, it removes those that it has created.

@@ -199,15 +199,13 @@ impl Cluster {
 
     fn read(dir: &Path) -> Result<Self, Failure> {
         let mut nodes = Vec::new();
-        for node in directory::nodes(dir) {
+        for node in directory::nodes(dir)? {
             let file = node_directory(dir, node).join(CONFIG);
             let invalid = |reason: &str| Failure::misused(format!("{}: {reason}", file.display()));
             let config = parse(&directory::read(&file)?).map_err(|reason| invalid(&reason))?;
             nodes.push((node, config.advertised().parse().map_err(invalid)?));
         }
-        let Some(first) = nodes.first().map(|(node, _)| node_directory(dir, *node)) else {
-            return Err(no_nodes(dir));
-        };
+        let first = node_directory(dir, nodes[0].0);
         Ok(Self {
             root: Issued {
                 certificate: directory::read(&dir.join(CA_CERTIFICATE))?,
@@ -253,13 +251,9 @@ async fn check_ports(hosts: &[Host]) -> Result<(), Failure> {
 
 /// The configuration of a node: the template with its own `[server]` section and the routes to all nodes.
 fn configuration(args: &InitArgs, template: &str, node: u64, host: &Host, all: &[&Host]) -> Result<String, Failure> {
-    let mut document: toml::Table =
-        template
-            .trim_start_matches('\u{feff}')
-            .parse()
-            .map_err(|error: toml::de::Error| {
-                Failure::misused(format!("the configuration is invalid: {}", error.message()))
-            })?;
+    let invalid =
+        |error: toml::de::Error| Failure::misused(format!("the configuration is invalid: {}", error.message()));
+    let mut document: toml::Table = template.parse().map_err(invalid)?;
     if !args.add {
         args.options.set_shared(&mut document, all.len())?;
     }
@@ -292,13 +286,6 @@ fn parse(text: &str) -> Result<Config, String> {
             .map(|problem| format!("{}: {}", problem.key, problem.message));
         lines.collect::<Vec<_>>().join("; ")
     })
-}
-
-fn no_nodes(dir: &Path) -> Failure {
-    let dir = dir.display();
-    Failure::misused(format!(
-        "{dir} has no nodes; name the directory that init wrote with --dir"
-    ))
 }
 
 fn new_secret() -> Result<String, Failure> {

@@ -36,10 +36,7 @@ pub(in crate::cli::cluster) struct RenewArgs {
 
 pub(in crate::cli::cluster) fn run(args: &RenewArgs, json: bool, out: &mut impl Write) -> Result<(), Failure> {
     let (dir, shown) = (&args.dir, args.dir.display());
-    let nodes = directory::nodes(dir);
-    if nodes.is_empty() {
-        return Err(super::no_nodes(dir));
-    }
+    let nodes = directory::nodes(dir)?;
     let _lock = directory::lock(dir)?;
     let root = Issued {
         certificate: directory::read(&dir.join(CA_CERTIFICATE))?,

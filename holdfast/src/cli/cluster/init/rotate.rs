@@ -52,10 +52,7 @@ pub(in crate::cli::cluster) async fn run(
     io: &mut IoStreams,
 ) -> Result<(), Failure> {
     let (dir, shown) = (&args.dir, quoted(&args.dir));
-    let nodes = directory::nodes(dir);
-    if nodes.is_empty() {
-        return Err(super::no_nodes(dir));
-    }
+    let nodes = directory::nodes(dir)?;
     let _lock = directory::lock(dir)?;
     let texts = nodes.iter().map(|node| read_secret(&node_directory(dir, *node)));
     let texts = texts.collect::<Result<Vec<_>, _>>()?;
@@ -111,10 +108,7 @@ fn read_secret(node: &Path) -> Result<String, Failure> {
         )));
     }
     let text = directory::read(&node.join(SECRET))?;
-    Ok(text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n'])
-        .to_owned())
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// The text that all nodes get in a step. `None` if theirs differ by more than an interrupted step.
