@@ -80,33 +80,23 @@ mod tests {
     use futures_util::future::join;
     use net::rt::TcpListener;
     use node::webhook::{AddressPolicy, Reply, Sender};
-    use rcgen::CertifiedKey;
-    use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio_rustls::TlsAcceptor;
 
     use super::*;
+    use crate::http_client::mock::Identity;
 
     /// Posts to a receiver on loopback that has a self-signed certificate for `name`.
     async fn post(name: &str, is_trusted: bool) -> Result<Reply, String> {
-        let CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-        let other = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap().cert;
-        let trusted = if is_trusted { cert.der() } else { other.der() };
-        let client = verifier::trusting(Some(vec![trusted.clone()])).unwrap();
+        let (receiver, other) = (Identity::new(name), Identity::new(name));
+        let trusted = if is_trusted { &receiver } else { &other };
+        let client = verifier::trusting(Some(vec![trusted.certificate.clone()])).unwrap();
         let webhooks = SystemWebhooks::new();
         webhooks.tls.set(Arc::new(client.with_no_client_auth())).unwrap();
-        let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der());
-        let server = ServerConfig::builder_with_provider(crate::crypto::provider())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(vec![cert.der().clone()], key.into())
-            .unwrap();
 
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let receive = async {
             let (io, _) = listener.accept().await.unwrap();
-            let Ok(mut io) = TlsAcceptor::from(Arc::new(server)).accept(io).await else {
+            let Ok(mut io) = receiver.acceptor.accept(io).await else {
                 return;
             };
             let mut request = Vec::new();

@@ -3,8 +3,7 @@
 //! Every node derives the same key pair from the secret, shows its public key, and accepts no other one (raw public keys, RFC 7250).
 //!
 //! During a rotation a node has two secrets, and each connection uses one. The client lists the ids of its secrets as
-//! further ALPN protocols, and the server names its choice as the CA in its certificate request. Earlier versions
-//! send no id, and get the previous secret.
+//! further ALPN protocols, and the server names its choice as the CA in its certificate request.
 
 use std::sync::Arc;
 
@@ -309,12 +308,6 @@ mod tests {
                 assert_eq!(connects(client, server), expected, "{client:?} to {server:?}");
             }
         }
-    }
-
-    #[test]
-    fn a_peer_that_names_no_id_gets_the_previous_secret() {
-        let [old, new] = ["a", "b"].map(|letter| letter.repeat(SECRET_BYTES_MIN));
-        assert_eq!(secrets(&[&new, &old]).choose(&[]).id, secrets(&[&old]).current.id);
     }
 
     #[test]

@@ -6,9 +6,9 @@ use http::Request;
 use net::rt;
 use node::config::Config;
 
-use super::{Output, TestServer, run_command, with_configured_server, with_server};
+use super::{Output, TestServer, run_command, variables, with_configured_server, with_server};
 use crate::{
-    cli::{ServerArgs, Variables, client::Server},
+    cli::{ServerArgs, client::Server},
     http_client::mock::{MockServer, response},
 };
 
@@ -30,11 +30,7 @@ const STREAM_COMMANDS: [&str; 12] = [
 
 /// The status of a response, and its `Stream-Retention-Age`.
 async fn send(server: &TestServer, method: &str, path: &str, body: &'static str) -> (u16, Option<String>) {
-    let variables = Variables {
-        url: Some(server.config.server.listen.clone()),
-        ..Variables::default()
-    };
-    let client = Server::new(&ServerArgs::default(), variables).unwrap();
+    let client = Server::new(&ServerArgs::default(), variables(&server.base(), None)).unwrap();
     let request = Request::builder()
         .method(method)
         .uri(format!("{}{path}", client.url))

@@ -20,8 +20,7 @@ fn access(tokens: &[(&str, &str, &str)], more: &str) -> Arc<Access> {
 
 impl TestServer {
     async fn run_as(&self, token: &str, line: &str, input: &[u8]) -> Finished {
-        let url = format!("http://{}", self.config.server.listen);
-        run_with_token(&url, Some(token), line, input, Output::default()).await
+        run_with_token(&self.base(), Some(token), line, input, Output::default()).await
     }
 
     pub(super) async fn succeed_as(&self, token: &str, line: &str, input: &[u8]) -> String {
@@ -181,11 +180,9 @@ fn input_is_split_to_the_size_limits_of_the_server() {
             }
             assert!(server.succeed(&format!("read {kind}"), b"").await == expected, "{kind}");
         }
-        let finished = server.run("append json", format!("\"{long_line}\"").as_bytes()).await;
-        assert!(
-            finished.code == 1 && finished.err.contains("16384 bytes (http.max_body)"),
-            "{}",
-            finished.err
-        );
+        let message = format!("\"{long_line}\"");
+        server
+            .expect("append json", message.as_bytes(), 1, "16384 bytes (http.max_body)")
+            .await;
     });
 }

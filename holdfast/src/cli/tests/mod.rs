@@ -89,6 +89,26 @@ fn environment() -> Environment {
     }
 }
 
+/// The streams of a command that has no terminal.
+fn streams(input: &[u8], out: &Output, err: &Output) -> IoStreams {
+    IoStreams {
+        stdin: Box::new(Cursor::new(input.to_vec())),
+        stdout: Box::new(out.clone()),
+        stderr: Box::new(err.clone()),
+        show_progress: false,
+        is_interactive: false,
+    }
+}
+
+/// `HOLDFAST_URL` and `HOLDFAST_TOKEN`.
+fn variables(url: &str, token: Option<&str>) -> Variables {
+    Variables {
+        url: Some(url.to_owned()),
+        token: token.map(str::to_owned),
+        ..Variables::default()
+    }
+}
+
 impl TestServer {
     async fn start(access: Arc<Access>, configure: impl FnOnce(&mut Config)) -> Self {
         let environment = Environment {
@@ -110,8 +130,12 @@ impl TestServer {
         }
     }
 
+    fn base(&self) -> String {
+        format!("http://{}", self.config.server.listen)
+    }
+
     async fn run_into(&self, line: &str, input: &[u8], out: Output) -> Finished {
-        run_command(&format!("http://{}", self.config.server.listen), line, input, out).await
+        run_command(&self.base(), line, input, out).await
     }
 
     async fn run(&self, line: &str, input: &[u8]) -> Finished {
@@ -141,18 +165,8 @@ async fn run_command(url: &str, line: &str, input: &[u8], out: Output) -> Finish
 /// Runs an [`OtherCommandLine`], or else `holdfast stream LINE`.
 async fn run_with_token(url: &str, token: Option<&str>, line: &str, input: &[u8], out: Output) -> Finished {
     let err = Output::default();
-    let io = IoStreams {
-        stdin: Box::new(Cursor::new(input.to_vec())),
-        stdout: Box::new(out.clone()),
-        stderr: Box::new(err.clone()),
-        show_progress: false,
-        is_interactive: false,
-    };
-    let variables = Variables {
-        url: Some(url.to_owned()),
-        token: token.map(str::to_owned),
-        ..Variables::default()
-    };
+    let io = streams(input, &out, &err);
+    let variables = variables(url, token);
     let words = line.split_whitespace();
     let code = if matches!(words.clone().next(), Some("bucket" | "export" | "import")) {
         let parsed = OtherCommandLine::try_parse_from(["holdfast"].into_iter().chain(words));
@@ -230,8 +244,7 @@ fn a_large_input_is_appended_in_pieces_and_stored_once() {
             .succeed("append raw --producer p --epoch 1 --in-flight 4", &bytes)
             .await;
         assert!(server.succeed("read raw", b"").await == bytes.repeat(2));
-        let nothing = server.run("append raw", b"").await;
-        assert_eq!(nothing.code, 2, "{}", nothing.err);
+        server.expect("append raw", b"", 2, "").await;
     });
 }
 
@@ -262,20 +275,9 @@ fn a_closed_output_is_no_failure() {
         server.succeed("append log", b"something").await;
         let parsed = CommandLine::try_parse_from(["holdfast", "read", "log"]).expect("a command");
         let err = Output::default();
-        let io = IoStreams {
-            stdin: Box::new(io::empty()),
-            stdout: Box::new(Closed),
-            stderr: Box::new(err.clone()),
-            show_progress: false,
-            is_interactive: false,
-        };
-        let url = format!("http://{}", server.config.server.listen);
-        let variables = Variables {
-            url: Some(url),
-            token: None,
-            ..Variables::default()
-        };
-        assert_eq!(parsed.stream.run(variables, io).await, 0);
+        let mut io = streams(b"", &Output::default(), &err);
+        io.stdout = Box::new(Closed);
+        assert_eq!(parsed.stream.run(variables(&server.base(), None), io).await, 0);
         assert_eq!(err.text(), "");
     });
 }
@@ -299,9 +301,7 @@ fn the_streams_of_a_bucket_are_listed_one_per_line() {
         let first = String::from_utf8(server.succeed("ls chat --limit 1 --json", b"").await).unwrap();
         let first: serde_json::Value = serde_json::from_str(&first).expect("one object a line");
         assert_eq!(first["stream_id"], "a");
-        let missing = server.run("ls nothing", b"").await;
-        assert_eq!(missing.code, 1, "{}", missing.err);
-        assert!(missing.err.contains("bucket_not_found"), "{}", missing.err);
+        server.expect("ls nothing", b"", 1, "bucket_not_found").await;
     });
 }
 
@@ -317,19 +317,14 @@ fn a_stream_is_inspected_closed_and_deleted() {
             (&"00000000000000000000".into(), &600.into())
         );
         server.succeed("close log", b"").await;
-        let refused = server.run("append log", b"more").await;
-        assert_eq!(refused.code, 1);
-        assert!(refused.err.contains("409 stream_closed"), "{}", refused.err);
+        server.expect("append log", b"more", 1, "409 stream_closed").await;
         server.succeed("rm log", b"").await;
         for line in ["read log", "info log", "rm log", "tail log"] {
-            let gone = server.run(line, b"").await;
-            assert_eq!(gone.code, 1, "{line}");
-            assert!(gone.err.contains("stream_not_found"), "{line}: {}", gone.err);
+            server.expect(line, b"", 1, "stream_not_found").await;
         }
         let gone: serde_json::Value = serde_json::from_str(&server.run("--json read log", b"").await.err).unwrap();
         assert_eq!((&gone["ended"], &gone["status"]), (&"refused".into(), &404.into()));
-        let misused = server.run("read log --url ftp://x", b"").await;
-        assert_eq!(misused.code, 2, "{}", misused.err);
+        server.expect("read log --url ftp://x", b"", 2, "").await;
     });
 }
 
@@ -374,12 +369,7 @@ fn hints_name_commands_and_flags() {
             ("read chat/m --offset 99", "--offset is past the end"),
         ];
         for (line, hint) in table {
-            let finished = server.run(line, b"2").await;
-            assert!(
-                finished.code == 1 && finished.err.contains(hint),
-                "{line}: {}",
-                finished.err
-            );
+            server.expect(line, b"2", 1, hint).await;
         }
     });
 }
@@ -416,9 +406,9 @@ fn json_messages_are_printed_one_per_line_as_they_were_appended() {
         let lines = "{\"b\":1.50,\"a\":[1,2]}\n\"x,]\"\n[3]\n";
         server.succeed("append m --lines --in-flight 1", lines.as_bytes()).await;
         assert_eq!(String::from_utf8(server.succeed("read m", b"").await).unwrap(), lines);
-        let refused = server.run("append m --lines", b"7\nnonsense\n8\n").await;
-        assert_eq!(refused.code, 1);
-        assert!(refused.err.contains("invalid_json"), "{}", refused.err);
+        server
+            .expect("append m --lines", b"7\nnonsense\n8\n", 1, "invalid_json")
+            .await;
     });
 }
 

@@ -168,7 +168,6 @@ fn a_read_never_omits_what_the_snapshot_has_replaced() {
 
         server.succeed("append j", b"3").await;
         server.succeed("update j --retention-bytes 2", b"").await;
-        let lost = server.run("read j --offset snapshot", b"").await;
-        assert!(lost.code == 1 && lost.err.contains("trimmed"), "{}", lost.err);
+        server.expect("read j --offset snapshot", b"", 1, "trimmed").await;
     });
 }

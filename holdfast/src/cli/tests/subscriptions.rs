@@ -16,8 +16,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::{Finished, Output, TestServer, until, with_configured_server, with_server};
-use crate::cli::{IoStreams, SubscriptionArgs, Variables};
+use super::{Finished, Output, TestServer, streams, until, variables, with_configured_server, with_server};
+use crate::cli::SubscriptionArgs;
 
 #[derive(Parser)]
 struct CommandLine {
@@ -51,19 +51,9 @@ impl<'a> Fixture<'a> {
         let parsed = parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
         let out = Output::default();
         let err = Output::default();
-        let io = IoStreams {
-            stdin: Box::new(io::empty()),
-            stdout: Box::new(out.clone()),
-            stderr: Box::new(err.clone()),
-            show_progress: false,
-            is_interactive: false,
-        };
-        let variables = Variables {
-            url: Some(format!("http://{}", self.server.config.server.listen)),
-            // Must not replace the wake token.
-            token: Some("unused".to_owned()),
-            ..Variables::default()
-        };
+        let io = streams(b"", &out, &err);
+        // The token must not replace the wake token.
+        let variables = variables(&self.server.base(), Some("unused"));
         let stop = stream::poll_fn(move |context| stop.poll_recv(context)).chain(stream::pending());
         let code = parsed.args.run_with(|| Ok(stop.boxed_local()), variables, io).await;
         Finished {

@@ -4,15 +4,9 @@ use std::{io, path::PathBuf, time::Duration};
 
 use net::rt::{self, TcpListener, TcpStream};
 use tempfile::TempDir;
-use tokio_rustls::{
-    TlsAcceptor,
-    rustls::{
-        ServerConfig,
-        pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
-    },
-};
 
 use super::{Finished, Output, any_bytes, run_command, until, with_server};
+use crate::http_client::mock::Identity;
 
 /// Terminates TLS for `localhost` in front of a node.
 struct TlsProxy {
@@ -28,18 +22,10 @@ impl TlsProxy {
         reason = "the command reads a file of certificates, which belongs to no node"
     )]
     async fn start(node: &str) -> Self {
-        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+        let Identity { pem, acceptor, .. } = Identity::new("localhost");
         let folder = tempfile::tempdir().expect("a folder");
         let ca_file = folder.path().join("ca.pem");
-        std::fs::write(&ca_file, made.cert.pem()).expect("written");
-        let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
-        let config = ServerConfig::builder_with_provider(crate::crypto::provider())
-            .with_safe_default_protocol_versions()
-            .expect("versions of TLS")
-            .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key)
-            .expect("its key");
-        let acceptor = TlsAcceptor::from(std::sync::Arc::new(config));
+        std::fs::write(&ca_file, pem).expect("written");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("its address").port();
         let node = node.to_owned();
@@ -151,8 +137,7 @@ fn a_ca_file_without_certificates_is_wrong_usage() {
         let empty = proxy.folder.path().join("missing.pem");
         for file in [empty, PathBuf::from("/dev/null")] {
             let line = format!("info log --ca {}", file.display());
-            let finished = server.run(&line, b"").await;
-            assert!(finished.code == 2 && finished.err.contains("--ca"), "{}", finished.err);
+            server.expect(&line, b"", 2, "--ca").await;
         }
     });
 }

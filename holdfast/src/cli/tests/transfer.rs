@@ -23,10 +23,6 @@ use crate::{
 const JSON: &str = "content-type=application/json";
 
 impl TestServer {
-    fn base(&self) -> String {
-        format!("http://{}", self.config.server.listen)
-    }
-
     /// Sends `METHOD PATH HEADER=VALUE…`, which must succeed. A relative path names a stream.
     pub(super) async fn http(&self, line: &str, body: impl AsRef<[u8]>) -> (String, String) {
         let words: Vec<&str> = line.split(' ').collect();

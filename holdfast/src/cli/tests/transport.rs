@@ -6,11 +6,8 @@ use clap::Parser;
 use net::rt;
 use serde_json::json;
 
-use super::{Finished, Output, cluster::CommandLine, run_with_token};
-use crate::{
-    cli::{IoStreams, Variables},
-    http_client::mock::{Identity, MockServer, response},
-};
+use super::{Finished, Output, cluster::CommandLine, run_with_token, streams, variables};
+use crate::http_client::mock::{Identity, MockServer, response};
 
 fn error(head: &str, code: &str) -> Vec<u8> {
     response(head, json!({ "error": { "code": code, "message": code } }).to_string())
@@ -110,18 +107,8 @@ fn an_order_goes_to_the_next_node_after_a_503_but_not_after_an_unknown_outcome()
         ] {
             let first = MockServer::start(None, vec![error(head, code)]).await;
             let second = MockServer::start(None, vec![error("409 Conflict", "conflict")]).await;
-            let io = IoStreams {
-                stdin: Box::new(io::empty()),
-                stdout: Box::new(io::sink()),
-                stderr: Box::new(io::sink()),
-                show_progress: false,
-                is_interactive: false,
-            };
-            let variables = Variables {
-                url: Some(format!("http://{},http://{}", first.address, second.address)),
-                token: None,
-                ..Variables::default()
-            };
+            let io = streams(b"", &Output::default(), &Output::default());
+            let variables = variables(&format!("http://{},http://{}", first.address, second.address), None);
             let command = CommandLine::parse_from(["holdfast", "replace", "1"]).cluster;
             assert_ne!(command.run_with(false, variables, io).await, 0);
             // After a conflict the command also asks for the open operation.
@@ -155,18 +142,8 @@ fn a_wait_fails_over_with_tls_and_skips_untrusted_nodes() {
         let first = MockServer::start(Some(identity), responses).await;
         let line = format!("holdfast operations --wait 1 {ca}");
         let err = Output::default();
-        let io = IoStreams {
-            stdin: Box::new(io::empty()),
-            stdout: Box::new(io::sink()),
-            stderr: Box::new(err.clone()),
-            show_progress: false,
-            is_interactive: false,
-        };
-        let variables = Variables {
-            url: Some(format!("https://{}", first.address)),
-            token: Some("secret".to_owned()),
-            ..Variables::default()
-        };
+        let io = streams(b"", &Output::default(), &err);
+        let variables = variables(&format!("https://{}", first.address), Some("secret"));
         let command = CommandLine::parse_from(line.split_whitespace()).cluster;
         assert_eq!(command.run_with(false, variables, io).await, 0, "{}", err.text());
         let requests = second.requests();
@@ -272,18 +249,9 @@ fn an_unreachable_server_is_reported_before_any_input_arrives() {
     let [address] = harness::ports::free_authorities::<1>();
     let (stdin, _silent_writer) = io::pipe().unwrap();
     let err = Output::default();
-    let io = IoStreams {
-        stdin: Box::new(stdin),
-        stdout: Box::new(io::sink()),
-        stderr: Box::new(err.clone()),
-        show_progress: false,
-        is_interactive: false,
-    };
-    let variables = Variables {
-        url: Some(format!("http://{address}")),
-        token: None,
-        ..Variables::default()
-    };
+    let mut io = streams(b"", &Output::default(), &err);
+    io.stdin = Box::new(stdin);
+    let variables = variables(&format!("http://{address}"), None);
     let command = super::CommandLine::parse_from(["stream", "append", "a", "-t", "text", "--lines"]).stream;
     let code = rt::block_on(async { rt::timeout(Duration::from_secs(60), command.run(variables, io)).await });
     assert_eq!(code.unwrap().expect("it does not wait for input"), 1);

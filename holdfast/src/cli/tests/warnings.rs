@@ -1,27 +1,18 @@
 //! Ordinary use causes no warning.
 
-use std::{io, pin::pin};
+use std::pin::pin;
 
 use clap::Parser;
 use futures_util::future::{Either, select};
 
-use super::{CommandLine, IoStreams, Output, TestServer, Variables, until, with_server};
+use super::{CommandLine, Output, TestServer, streams, until, variables, with_server};
 
 /// Runs `holdfast stream LINE` as at a terminal, which shows both of its outputs.
 async fn run_at_terminal(server: &TestServer, line: &str, screen: &Output) -> u8 {
-    let io = IoStreams {
-        stdin: Box::new(io::empty()),
-        stdout: Box::new(screen.clone()),
-        stderr: Box::new(screen.clone()),
-        show_progress: false,
-        is_interactive: true,
-    };
-    let variables = Variables {
-        url: Some(server.config.server.listen.clone()),
-        ..Variables::default()
-    };
+    let mut io = streams(b"", screen, screen);
+    io.is_interactive = true;
     let parsed = CommandLine::try_parse_from(["stream"].into_iter().chain(line.split(' '))).unwrap();
-    parsed.stream.run(variables, io).await
+    parsed.stream.run(variables(&server.base(), None), io).await
 }
 
 #[test]

@@ -1,23 +1,19 @@
 //! Plans, dry runs and questions, the mistakes that a mirror rejects, and the requests of a repeated pass.
 
-use std::io::{self, Cursor};
-
 use clap::Parser;
 
 use super::{Delivery, JSON, Output, TestServer, run_intercepted, with_server, with_two_servers};
-use crate::cli::{IoStreams, Variables, tests::CommandLine};
+use crate::cli::{
+    Variables,
+    tests::{CommandLine, streams},
+};
 
 impl TestServer {
     /// Runs a command at a terminal, and returns its exit code and standard error.
     async fn answer(&self, line: &str, answer: &'static str) -> (u8, String) {
         let err = Output::default();
-        let io = IoStreams {
-            stdin: Box::new(Cursor::new(answer)),
-            stdout: Box::new(io::sink()),
-            stderr: Box::new(err.clone()),
-            show_progress: false,
-            is_interactive: true,
-        };
+        let mut io = streams(answer.as_bytes(), &Output::default(), &err);
+        io.is_interactive = true;
         let line = format!("stream {line} --url {}", self.base());
         let command = CommandLine::try_parse_from(line.split(' ')).unwrap().stream;
         (command.run(Variables::default(), io).await, err.text())
