@@ -261,28 +261,22 @@ impl AppendResponse {
 }
 
 /// The response to AppendEntries.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Appended {
     pub(crate) response: AppendResponse,
-    /// Whether the follower can wait for commits until the next entries. This is a trailing byte.
+    /// Whether the follower can wait for commits until the next entries.
     pub(crate) may_delay_commits: bool,
 }
 
 impl Appended {
     pub(crate) fn encode(self) -> Vec<Bytes> {
-        encode_answer(&(self.response, self.may_delay_commits))
+        encode_answer(&self)
     }
 
     /// # Errors
     /// When it is of an unknown version or malformed.
     pub(crate) fn decode(payload: &[u8]) -> Result<Self, BadFormat> {
-        const WHAT: &str = "AppendEntries response";
-        let taken = postcard::take_from_bytes(strip_version(WHAT, VERSION, payload)?);
-        let (response, rest) = taken.map_err(|error| damaged(WHAT, versioned::explain(error)))?;
-        Ok(Self {
-            response,
-            may_delay_commits: rest.first() == Some(&1),
-        })
+        decode_answer("AppendEntries response", payload)
     }
 }
 

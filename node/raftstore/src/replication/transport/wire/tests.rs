@@ -345,20 +345,16 @@ proptest! {
     }
 }
 
-/// Golden. Earlier versions send no flag, and ignore it.
+/// Golden.
 #[test]
-fn the_permission_to_delay_commits_is_compatible_with_earlier_versions() {
+fn the_permission_to_delay_commits_keeps_its_format() {
     let appended = |may_delay_commits| Appended {
         response: AppendResponse::Success,
         may_delay_commits,
     };
-    let earlier = encode_answer(&AppendResponse::Success);
-    assert_eq!(Appended::decode(&earlier.concat()), Ok(appended(false)));
     for (may_delay, golden) in [(false, "010000"), (true, "010001")] {
         let bytes = appended(may_delay).encode();
         assert_eq!(hex(&bytes), golden);
         assert_eq!(Appended::decode(&bytes.concat()), Ok(appended(may_delay)));
-        let read_by_earlier = decode_answer("answer", &bytes.concat());
-        assert_eq!(read_by_earlier, Ok(AppendResponse::Success));
     }
 }
