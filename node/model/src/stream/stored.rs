@@ -60,6 +60,10 @@ pub(super) fn block<R: DeserializeOwned, E: DeserializeOwned>(block: &[u8]) -> O
 pub(super) mod tests {
     use crate::stream::Command;
 
+    pub(crate) fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
     pub(crate) fn unhex(text: &str) -> Vec<u8> {
         let text = text.replace(' ', "");
         let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();

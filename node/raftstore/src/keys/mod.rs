@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 
 mod joined;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod times;
 mod value;
 
@@ -453,15 +453,6 @@ impl KeyRange {
         };
         Self {
             from: first.encode(),
-            ..Self::chunks(group, generation, incarnation)
-        }
-    }
-
-    /// The chunks of a stream that contain only bytes below `offset`, by offset.
-    #[must_use]
-    pub fn chunks_below(group: GroupId, generation: u64, incarnation: u64, offset: Offset) -> Self {
-        Self {
-            to: Self::chunks_from(group, generation, incarnation, offset).from,
             ..Self::chunks(group, generation, incarnation)
         }
     }

@@ -316,21 +316,6 @@ fn the_first_chunk_from_an_offset_contains_it() {
 }
 
 #[test]
-fn a_chunk_is_below_an_offset_when_all_its_bytes_are() {
-    let key = |end| {
-        Key::Chunk {
-            group: GroupId(1),
-            generation: 0,
-            incarnation: 9,
-            end: Offset(end),
-        }
-        .encode()
-    };
-    let below = KeyRange::chunks_below(GroupId(1), 0, 9, Offset(10));
-    assert!(below.from <= key(1) && key(10) < below.to && below.to <= key(11));
-}
-
-#[test]
 fn deadlines_are_due_at_their_time_or_later() {
     let stream = StreamName::flat("s").expect("legal");
     let key = |deadline_ms| Key::deadline(GroupId(1), 0, deadline_ms, &stream).encode();
@@ -517,6 +502,6 @@ proptest! {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -146,6 +146,7 @@ pub fn object_of(cluster: u128, group: GroupId, key: &str) -> Option<ObjectId> {
 mod tests {
     use super::super::envelope::{BadObject, HEADER_BYTES, decode_head};
     use super::*;
+    use crate::keys::tests::hex;
 
     fn directory() -> Directory {
         Directory {
@@ -161,10 +162,6 @@ mod tests {
                 lens: vec![1, 3],
             }],
         }
-    }
-
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     #[test]

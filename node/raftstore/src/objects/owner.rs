@@ -268,10 +268,7 @@ mod tests {
 
     use super::super::{error::ColdReadError, store::Options};
     use super::*;
-
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
+    use crate::keys::tests::hex;
 
     fn owner(data: u128) -> Owner {
         Owner {

@@ -6,10 +6,6 @@ use super::*;
 use crate::ids::GroupId;
 use crate::stream::{ObjectId, versioned};
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn busy_append() -> Command {
     append("body")
         .by("p", 1, 2)

@@ -1,6 +1,5 @@
 //! JSON mode of `+json` types.
 
-use super::codec::hex;
 use super::*;
 
 const LD: &str = "application/ld+json";

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::stored::tests::{assert_reads, unhex};
+use super::stored::tests::{assert_reads, hex, unhex};
 use super::*;
 
 /// One stream with its rows and bytes, as the replicated state machine stores them.

@@ -178,14 +178,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::keys::tests::hex;
     use crate::replication::adapter::types::Member;
 
     fn encoded(entry: &Entry) -> Bytes {
         encode_entry(entry).concat().into()
-    }
-
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     fn membership() -> Membership {

@@ -2,11 +2,21 @@
 
 use super::*;
 use crate::ids::GroupId;
-use crate::stream::stored::tests::unhex;
+use crate::stream::stored::tests::{hex, unhex};
 use crate::stream::{Command, ImageRow, Op, Outcome, decode_rows, encode_rows, group_of};
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+/// The meta of a command, after a check that the command is decoded from it.
+#[track_caller]
+fn encoded(command: Command) -> String {
+    let (meta, body) = command.encode();
+    assert_eq!(Command::decode(&meta, body), Ok(command));
+    hex(&meta)
+}
+
+/// The lines of commands in a golden file.
+fn lines_of(commands: Vec<Command>) -> Vec<String> {
+    let line = |command| format!("command {}", encoded(command));
+    commands.into_iter().map(line).collect()
 }
 
 /// Compares lines with a golden file, whose commands and rows may be of an earlier version.
@@ -128,12 +138,7 @@ fn commands() -> Vec<Command> {
 /// Golden: these bytes are in journals, indexes, backups and on wires.
 #[test]
 fn commands_rows_and_outcomes_keep_their_format() {
-    let mut lines = Vec::new();
-    for command in commands() {
-        let (meta, body) = command.encode();
-        lines.push(format!("command {}", hex(&meta)));
-        assert_eq!(Command::decode(&meta, body), Ok(command));
-    }
+    let mut lines = lines_of(commands());
     let (cluster, wake) = busy();
     for (key, value) in cluster.home.stored.rows.iter().chain(&cluster.streams.stored.rows) {
         lines.push(format!("row {} {}", hex(key), hex(value)));
@@ -236,12 +241,8 @@ fn the_commands_and_rows_of_pools_keep_their_format() {
         concurrency: Some(3),
         ..Changes::default()
     }));
-    let mut lines = Vec::new();
-    for command in pool_commands(wake.claims, cluster.streams.current(&name("a")).expect("it exists")) {
-        let (meta, body) = command.encode();
-        lines.push(format!("command {}", hex(&meta)));
-        assert_eq!(Command::decode(&meta, body), Ok(command));
-    }
+    let current = cluster.streams.current(&name("a")).expect("it exists");
+    let mut lines = lines_of(pool_commands(wake.claims, current));
     for (key, value) in &cluster.home.stored.rows {
         lines.push(format!("row {} {}", hex(key), hex(value)));
     }
@@ -291,12 +292,7 @@ fn the_commands_and_rows_of_log_format_10_keep_their_format() {
     ];
     let mut commands = Vec::from(actions.map(|action| SubscriptionOp::act(id(), action)));
     commands.push(SubscriptionOp::Notify(cluster.outbox()).into_command());
-    let mut lines = Vec::new();
-    for command in commands {
-        let (meta, body) = command.encode();
-        lines.push(format!("command {}", hex(&meta)));
-        assert_eq!(Command::decode(&meta, body), Ok(command));
-    }
+    let mut lines = lines_of(commands);
     for group in [&cluster.home, &cluster.streams] {
         lines.extend(group.stored.rows.values().map(|value| format!("row {}", hex(value))));
         let rows: Vec<ImageRow> = group.rows().into_iter().map(ImageRow::Subscription).collect();
@@ -382,11 +378,7 @@ fn the_commands_of_restores_and_transfers_keep_their_format() {
         Command::new(stream, Op::RestartTtl { at_ms: 300 }, Bytes::new()),
         SubscriptionOp::act(id, Action::Control(transfer)),
     ];
-    let found = commands.map(|command| {
-        let (meta, body) = command.encode();
-        assert_eq!(Command::decode(&meta, body), Ok(command));
-        hex(&meta)
-    });
+    let found = commands.map(encoded);
     let transfer = concat!(
         "0c00000000045f5f64730f737562736372697074696f6e732f730e0001730f0803040204085f64656661756c74016100",
         "085f64656661756c74016101085f64656661756c740161020107ac02050101",
@@ -401,12 +393,8 @@ fn the_commands_of_restores_and_transfers_keep_their_format() {
 /// Golden, as above.
 #[test]
 fn rewinds_keep_their_format() {
-    let found = [Op::RewindTime, Op::RewindTimers].map(|op| {
-        let command = Command::new(StreamName::from_parts("b", "s"), op, Bytes::new());
-        let (meta, body) = command.encode();
-        assert_eq!(Command::decode(&meta, body), Ok(command));
-        hex(&meta)
-    });
+    let found = [Op::RewindTime, Op::RewindTimers]
+        .map(|op| encoded(Command::new(StreamName::from_parts("b", "s"), op, Bytes::new())));
     let golden = ["17", "18"].map(|op| format!("0d0000000001620173{op}00000000000000"));
     assert_eq!(found, golden);
 }
@@ -431,9 +419,7 @@ fn a_provisional_result_keeps_its_format() {
         }],
         confirmation: Confirmation::Done,
     });
-    let command = SubscriptionOp::act(id(), prepare.clone());
-    let (meta, body) = command.encode();
-    assert_eq!(Command::decode(&meta, body), Ok(command));
+    let meta = encoded(SubscriptionOp::act(id(), prepare.clone()));
     cluster.act(prepare);
     let has_result = |bytes: &&Bytes| match SubscriptionRow::decode(bytes) {
         Ok(SubscriptionRow::Lease(lease)) => lease.provisional.is_some(),
@@ -441,7 +427,7 @@ fn a_provisional_result_keeps_its_format() {
     };
     let lease = cluster.home.stored.rows.values().find(has_result).expect("a lease");
     assert_eq!(
-        format!("{}\n{}\n", hex(&meta), hex(lease)),
+        format!("{meta}\n{}\n", hex(lease)),
         include_str!("golden-provisional.txt")
     );
 }
