@@ -2,7 +2,7 @@
 
 use node_model::stream::{History, IncarnationToken, ObjectId, PIECE_BYTES, Refusal, Tiered};
 
-use super::one_node::{maintain_until, single_node, single_node_with};
+use super::one_node::{single_node, single_node_with};
 use super::three_nodes::Three;
 use super::tiering::{move_all, store, term, upload_ahead};
 use super::*;
@@ -13,17 +13,8 @@ const GROUP: GroupId = GroupId(0);
 /// The end and the commit time of each append.
 type Times = Vec<(u64, Option<u64>)>;
 
-/// Writes as a client does.
 async fn write(groups: &Groups, command: Command) -> Outcome {
-    let deadline = soon();
-    loop {
-        let attempt = async { groups.submit(GROUP, &command, deadline).await?.outcome().await };
-        match attempt.await {
-            // A new leader accepts no writes before a quorum has acknowledged it.
-            Err(ProposeError::NotLeader) if Instant::now() < deadline => rt::sleep(Duration::from_millis(10)).await,
-            result => return result.unwrap(),
-        }
-    }
+    write_to(groups, GROUP, command).await
 }
 
 /// Appends so many bytes to the stream `a`, 7 ms after the previous append, and records the time that they must have.
@@ -194,10 +185,7 @@ fn a_raft_snapshot_carries_the_times_of_sent_offered_and_cold_chunks() {
         for _ in 0..60 {
             append_later(&leader, &world, &mut expected, 4_500).await;
         }
-        for groups in [&leader, &three.groups[(place + 2) % 3]] {
-            let is_purged = || groups.status()[0].purged.is_some_and(|id| id.index > last);
-            maintain_until(groups, "the log is purged", is_purged).await;
-        }
+        three.purge_beyond(last, stopped).await;
         three.groups[stopped] = three.nodes[stopped].start().await;
         three.same_everywhere().await;
         let follower = &three.groups[stopped];

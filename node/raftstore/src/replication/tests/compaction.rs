@@ -210,9 +210,7 @@ fn a_full_disk_is_usable_again_after_a_deletion() {
             })
             .await;
             assert_eq!(content(&groups, GroupId(0), "kept").await.unwrap(), kept);
-            assert!(is_stored(
-                &groups.propose(GroupId(0), append("kept", b"more"), soon()).await
-            ));
+            must_store(&groups, GroupId(0), append("kept", b"more")).await;
             groups.shutdown().await;
         });
     }
@@ -258,9 +256,7 @@ fn a_follower_that_is_out_of_space_is_freed_by_a_deletion() {
         })
         .await;
         assert_eq!(content(follower, GroupId(0), "new").await.unwrap(), b"bytes");
-        for groups in &three.groups {
-            groups.shutdown().await;
-        }
+        three.shutdown().await;
     });
 }
 

@@ -41,7 +41,7 @@ fn a_leader_or_a_raft_snapshot_with_another_history_stops_the_node() {
     for (ahead, comparison, expected) in table {
         run(async {
             let (node, groups) = single_node().await;
-            assert!(is_stored(&groups.propose(GROUP, create("a", b"kept"), soon()).await));
+            must_store(&groups, GROUP, create("a", b"kept")).await;
             node.network.respond_with(Message::Compare, &comparison);
             let vote = types::Vote::new_committed(1_000, MemberId(2));
             let (message, payload) = if let Some(ahead) = ahead {

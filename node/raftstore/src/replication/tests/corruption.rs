@@ -7,7 +7,7 @@ use openraft::{RaftNetworkV2, entry::RaftEntry, network::RPCOption};
 
 use super::one_node::{maintain_until, single_node, single_node_with};
 use super::three_nodes::Three;
-use super::tiering::{store, term};
+use super::tiering::{first_object, store};
 use super::*;
 use crate::keys::{Chunk, Key, KeyRange, Location, ObjectLocation};
 use crate::replication::{
@@ -26,7 +26,7 @@ fn a_node_does_not_start_with_corrupt_data_that_has_no_copy() {
     run(async {
         let (node, groups) = single_node().await;
         for command in [create("a", b"corrupted"), append("a", b"intact")] {
-            assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+            must_store(&groups, GROUP, command).await;
         }
         let Location::Journal(position) = located_chunk(&groups, "a", 0).chunk.location else {
             panic!("it is not tiered")
@@ -45,7 +45,7 @@ fn a_node_does_not_start_with_corrupt_data_that_has_no_copy() {
 fn an_entry_that_cannot_be_repaired_pauses_the_replication_to_a_follower() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        must_store(&groups, GROUP, create("a", b"")).await;
         // After a restart, the entry is not in memory.
         node.stop(groups, false).await;
         let groups = node.start().await;
@@ -185,7 +185,7 @@ fn a_tiered_run_that_does_not_match_the_chunks_stops_the_node() {
     for (start, len, expected) in [(1, 3, "inside a local chunk"), (0, 3, "inside a local chunk")] {
         run(async {
             let (_node, groups) = single_node_with(|node| node.cold = Some(store())).await;
-            assert!(is_stored(&groups.propose(GROUP, create("a", b"data"), soon()).await));
+            must_store(&groups, GROUP, create("a", b"data")).await;
             let incarnation = groups.view(GROUP).row(&name("a")).unwrap().unwrap().incarnation;
             let runs = vec![TieredRun {
                 incarnation,
@@ -195,10 +195,7 @@ fn a_tiered_run_that_does_not_match_the_chunks_stops_the_node() {
                 crc32c: 0,
                 frame_len: None,
             }];
-            let object = ObjectId {
-                term: term(&groups),
-                sequence: 0,
-            };
+            let object = first_object(&groups);
             let tiered = Op::Tiered(Tiered { object, bytes: 5, runs });
             let command = Command::new(Tiered::placeholder_stream(), tiered, Bytes::new());
             let _proposal = groups.submit(GROUP, &command, soon()).await.unwrap();
@@ -213,11 +210,9 @@ fn a_tiered_run_that_does_not_match_the_chunks_stops_the_node() {
 fn a_chunk_in_a_freed_segment_is_gone_and_one_in_a_missing_object_store_is_unreadable() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        must_store(&groups, GROUP, create("a", b"")).await;
         for _ in 0..60 {
-            assert!(is_stored(
-                &groups.propose(GROUP, append("a", &[7; 8 << 10]), soon()).await
-            ));
+            must_store(&groups, GROUP, append("a", &[7; 8 << 10])).await;
         }
         let view = groups.view(GROUP);
         let LocatedChunk { end, chunk, .. } = located_chunk(&groups, "a", 20);

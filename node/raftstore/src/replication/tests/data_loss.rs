@@ -10,18 +10,11 @@ use super::*;
 fn a_lost_index_is_rebuilt_from_a_complete_log() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), create("a", b"one,"), soon()).await
-        ));
-        assert!(is_stored(
-            &groups.propose(GroupId(0), append("a", b"two"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), create("a", b"one,")).await;
+        must_store(&groups, GroupId(0), append("a", b"two")).await;
         node.stop(groups, false).await;
         node.index.empty();
-        let groups = node.start().await;
-        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
-        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
-        groups.wait_applied(GroupId(0), index).await.unwrap();
+        let groups = node.start_caught_up().await;
         assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"one,two");
         groups.shutdown().await;
     });
@@ -33,9 +26,7 @@ fn an_index_that_ends_before_the_log_begins_is_refused() {
         let (node, groups) = single_node().await;
         drop(groups.propose(GroupId(0), create("a", b""), soon()).await);
         for _ in 0..40 {
-            assert!(is_stored(
-                &groups.propose(GroupId(0), append("a", b"0123456789"), soon()).await
-            ));
+            must_store(&groups, GroupId(0), append("a", b"0123456789")).await;
         }
         maintain_until(&groups, "the log is purged", || groups.status()[0].purged.is_some()).await;
         let purged = groups.status()[0].purged.unwrap();
@@ -91,7 +82,7 @@ fn a_node_does_not_start_with_a_journal_that_lacks_data_of_its_index() {
         run(async move {
             let (node, groups) = single_node().await;
             for command in [create("a", b"first"), append("a", b"second"), append("a", b"third")] {
-                assert!(is_stored(&groups.propose(GroupId(0), command, soon()).await));
+                must_store(&groups, GroupId(0), command).await;
             }
             node.stop(groups, false).await;
 

@@ -25,7 +25,7 @@ fn stuck_deadlines_do_not_delay_other_streams() {
         groups.view(GroupId(0)).machine.write_rows(batch);
         // It expires at the time that the clock of these tests shows.
         let over = create_for("over", Lifetime::ExpiresAt { ms: 1_000 }, b"x");
-        assert!(is_stored(&groups.propose(GroupId(0), over, soon()).await));
+        must_store(&groups, GroupId(0), over).await;
         until("the stream behind them has expired", || {
             groups.view(GroupId(0)).row(&name("over")).unwrap().is_none()
         })
@@ -40,7 +40,7 @@ fn a_ttl_renewal_does_not_notify_the_observer() {
         let (node, groups) = single_node().await;
         let notified = || std::mem::take(&mut *node.observer.0.lock().unwrap()).len();
         let sliding = create_for("a", Lifetime::Ttl { ms: 60_000 }, b"");
-        assert!(is_stored(&groups.propose(GroupId(0), sliding, soon()).await));
+        must_store(&groups, GroupId(0), sliding).await;
         assert_eq!(notified(), 1);
         let row = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap();
         for later in 1..=20 {

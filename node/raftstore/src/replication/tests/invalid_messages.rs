@@ -64,7 +64,7 @@ fn a_malformed_or_misdirected_message_is_rejected() {
 fn a_corrupt_piece_restarts_the_transfer_of_a_raft_snapshot() {
     run(async {
         let (_node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b"kept"), soon()).await));
+        must_store(&groups, GROUP, create("a", b"kept")).await;
         let begin = wire::PieceContent::Begin(AppliedPosition {
             applied: Some(types::log_id(1_000, 1_000)),
             ..AppliedPosition::default()
@@ -169,7 +169,7 @@ fn a_raft_snapshot_is_not_sent_twice_at_once_passed_on_or_continued_after_a_rest
 fn a_raft_snapshot_is_not_sent_by_the_leader_of_an_earlier_term_or_after_its_cancellation() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        must_store(&groups, GROUP, create("a", b"")).await;
         node.network
             .respond_with(Message::SnapshotOffer, &wire::OfferReply::Nothing);
         let group = groups.group(GROUP);

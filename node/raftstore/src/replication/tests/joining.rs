@@ -1,12 +1,12 @@
 //! Joining: when it happens, and that replicas which have joined differently still work together.
 
 use futures_util::future::join_all;
-use node_model::stream::{ObjectId, PIECE_BYTES};
+use node_model::stream::PIECE_BYTES;
 
 use super::data_loss::truncate_within;
 use super::one_node::{damage, maintain, maintain_until, single_node_with};
 use super::three_nodes::Three;
-use super::tiering::{move_all, store, term};
+use super::tiering::{first_object, move_all, store};
 use super::*;
 use crate::keys::{Chunk, KeyRange};
 use crate::replication::maintenance::joining::Joiner;
@@ -256,8 +256,7 @@ fn two_tiered_runs_of_one_command_may_meet_inside_a_chunk_that_a_follower_has_jo
         let (leader, follower) = (&three.groups[at], &three.groups[(at + 1) % 3]);
         joiner(follower).pass().await.unwrap();
         assert_eq!(chunks(follower).len(), 2);
-        let term = term(leader);
-        move_all(leader, &store, ObjectId { term, sequence: 0 }).await;
+        move_all(leader, &store, first_object(leader)).await;
         three.same_everywhere().await;
         assert_eq!(chunks(follower), chunks(leader));
         assert_eq!(

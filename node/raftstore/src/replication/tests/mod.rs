@@ -197,7 +197,7 @@ pub(super) struct TestNetwork {
     snapshot_room: Mutex<Option<usize>>,
     /// For each transfer, a token that its pieces hold while they are in flight, and the most that have held it at once.
     windows: Mutex<BTreeMap<u64, (Arc<()>, usize)>>,
-    /// Whether nodes refuse offers, like early versions.
+    /// Whether nodes reject offers.
     no_offers: AtomicBool,
     /// Bytes a second; 0: unlimited.
     pace: AtomicU64,
@@ -296,7 +296,7 @@ impl Transport for TestTransport {
             if kind == Message::SnapshotOffer && self.network.no_offers.load(Ordering::Relaxed) {
                 return Err(PeerError {
                     sent: false,
-                    kind: PeerErrorKind::NotExecuted("requests of this kind are not known here".into()),
+                    kind: PeerErrorKind::NotExecuted("offers are rejected".into()),
                 });
             }
             let payload = Bytes::from(parts.concat());
@@ -423,6 +423,15 @@ impl Node {
 
     pub(super) async fn start(&self) -> Groups {
         self.try_start().await.expect("the node starts")
+    }
+
+    /// Starts a single node again, and waits until it leads group 0 and has applied its log.
+    pub(super) async fn start_caught_up(&self) -> Groups {
+        let groups = self.start().await;
+        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
+        groups.wait_applied(GroupId(0), index).await.unwrap();
+        groups
     }
 
     /// Stops the node. `crash`: its index loses what was not flushed.
@@ -553,6 +562,26 @@ pub(super) async fn until(what: &str, mut is: impl FnMut() -> bool) {
 
 pub(super) fn is_stored(outcome: &Result<Outcome, ProposeError>) -> bool {
     matches!(outcome, Ok(Outcome::Created { .. } | Outcome::Appended { .. }))
+}
+
+/// Proposes a create or an append, and asserts that it is stored.
+async fn must_store(groups: &Groups, group: GroupId, command: Command) {
+    let stream = command.stream.clone();
+    let outcome = groups.propose(group, command, soon()).await;
+    assert!(is_stored(&outcome), "{stream}: {outcome:?}");
+}
+
+/// Writes as a client does.
+async fn write_to(groups: &Groups, group: GroupId, command: Command) -> Outcome {
+    let deadline = soon();
+    loop {
+        let attempt = async { groups.submit(group, &command, deadline).await?.outcome().await };
+        match attempt.await {
+            // A new leader accepts no writes before a quorum has acknowledged it.
+            Err(ProposeError::NotLeader) if Instant::now() < deadline => rt::sleep(Duration::from_millis(10)).await,
+            result => return result.unwrap(),
+        }
+    }
 }
 
 pub(super) async fn bootstrap(groups: &Groups, members: &[u64]) {

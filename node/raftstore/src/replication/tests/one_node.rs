@@ -62,16 +62,12 @@ pub(super) async fn maintain_until(groups: &Groups, what: &str, done: impl Fn() 
 fn a_quiet_group_is_purged_when_its_entries_keep_too_much_of_the_journal() {
     run(async {
         let (_, groups) = single_node().await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), create("a", b"kept"), soon()).await
-        ));
-        assert!(is_stored(&groups.propose(GroupId(1), create("b", b""), soon()).await));
+        must_store(&groups, GroupId(0), create("a", b"kept")).await;
+        must_store(&groups, GroupId(1), create("b", b"")).await;
         maintain(&groups).await;
         assert_eq!(groups.status()[0].purged, None, "fewer than raft.keep_entries");
         for _ in 0..20 {
-            assert!(is_stored(
-                &groups.propose(GroupId(1), append("b", &[7; 20_000]), soon()).await
-            ));
+            must_store(&groups, GroupId(1), append("b", &[7; 20_000])).await;
         }
         // More than raft.hold_bytes.
         maintain_until(&groups, "the quiet log is purged", || {
@@ -89,9 +85,9 @@ fn entries_that_the_backup_lacks_stay_in_the_log() {
         let (_, groups) = single_node().await;
         let purged = || groups.status()[1].purged.map_or(0, |entry| entry.index);
         groups.retain_log_from(GroupId(1), Some(5));
-        assert!(is_stored(&groups.propose(GroupId(1), create("b", b""), soon()).await));
+        must_store(&groups, GroupId(1), create("b", b"")).await;
         for _ in 0..40 {
-            assert!(is_stored(&groups.propose(GroupId(1), append("b", b"x"), soon()).await));
+            must_store(&groups, GroupId(1), append("b", b"x")).await;
         }
         // A purge would leave the last ten entries.
         for _ in 0..10 {
@@ -110,12 +106,8 @@ fn entries_that_the_backup_lacks_stay_in_the_log() {
 fn appends_are_read_back_and_survive_a_restart() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), create("a", b"one,"), soon()).await
-        ));
-        assert!(is_stored(
-            &groups.propose(GroupId(0), append("a", b"two"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), create("a", b"one,")).await;
+        must_store(&groups, GroupId(0), append("a", b"two")).await;
         let index = groups.read_index(GroupId(0), soon()).await.unwrap();
         groups.wait_applied(GroupId(0), index).await.unwrap();
         assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"one,two");
@@ -124,10 +116,7 @@ fn appends_are_read_back_and_survive_a_restart() {
 
         for crash in [false, true] {
             node.stop(groups.clone(), crash).await;
-            let groups = node.start().await;
-            until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
-            let index = groups.read_index(GroupId(0), soon()).await.unwrap();
-            groups.wait_applied(GroupId(0), index).await.unwrap();
+            let groups = node.start_caught_up().await;
             assert_eq!(content(&groups, GroupId(0), "a").await.unwrap(), b"one,two");
             assert!(groups.status()[0].applied > before[0].applied);
             groups.shutdown().await;
@@ -193,11 +182,7 @@ fn a_duplicate_append_after_a_restart_is_stored_once() {
     run(async {
         let (node, groups) = single_node().await;
         drop(groups.propose(GroupId(0), create("a", b""), soon()).await);
-        assert!(is_stored(
-            &groups
-                .propose(GroupId(0), append_by("a", b"once", Some(("p", 1, 0))), soon())
-                .await
-        ));
+        must_store(&groups, GroupId(0), append_by("a", b"once", Some(("p", 1, 0)))).await;
         node.stop(groups, true).await;
         let groups = node.start().await;
         until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
@@ -216,9 +201,7 @@ fn only_flushed_entries_are_purged() {
         let (node, groups) = single_node().await;
         drop(groups.propose(GroupId(0), create("a", b""), soon()).await);
         for _ in 0..40 {
-            assert!(is_stored(
-                &groups.propose(GroupId(0), append("a", b"0123456789"), soon()).await
-            ));
+            must_store(&groups, GroupId(0), append("a", b"0123456789")).await;
         }
         assert_eq!(groups.status()[0].purged, None);
         maintain(&groups).await;
@@ -230,18 +213,13 @@ fn only_flushed_entries_are_purged() {
 
         // The log refuses a purge beyond that.
         use openraft::storage::RaftLogStorage;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), append("a", b"more"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), append("a", b"more")).await;
         let applied = groups.status()[0].applied.unwrap();
         let mut log = groups.view(GroupId(0)).machine.log.clone();
         assert!(log.purge(types::log_id(applied.term, applied.index)).await.is_err());
 
         node.stop(groups, true).await;
-        let groups = node.start().await;
-        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
-        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
-        groups.wait_applied(GroupId(0), index).await.unwrap();
+        let groups = node.start_caught_up().await;
         assert_eq!(
             content(&groups, GroupId(0), "a").await.unwrap(),
             [b"0123456789".repeat(40), b"more".to_vec()].concat()
@@ -257,9 +235,7 @@ fn segments_of_deleted_streams_are_freed() {
         drop(groups.propose(GroupId(0), create("kept", b"kept"), soon()).await);
         drop(groups.propose(GroupId(0), create("gone", b""), soon()).await);
         for _ in 0..60 {
-            assert!(is_stored(
-                &groups.propose(GroupId(0), append("gone", &[7; 8 << 10]), soon()).await
-            ));
+            must_store(&groups, GroupId(0), append("gone", &[7; 8 << 10])).await;
         }
         let all = groups.journal().segments().len();
         assert!(all > 5, "{all}");
@@ -270,9 +246,7 @@ fn segments_of_deleted_streams_are_freed() {
             Ok(Outcome::Deleted)
         );
         for _ in 0..20 {
-            assert!(is_stored(
-                &groups.propose(GroupId(0), append("kept", b"."), soon()).await
-            ));
+            must_store(&groups, GroupId(0), append("kept", b".")).await;
         }
         maintain_until(&groups, "the log is purged", || {
             groups.status()[0].purged.is_some_and(|purged| purged.index > 60)
@@ -292,10 +266,7 @@ fn segments_of_deleted_streams_are_freed() {
         .await;
 
         node.stop(groups, true).await;
-        let groups = node.start().await;
-        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
-        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
-        groups.wait_applied(GroupId(0), index).await.unwrap();
+        let groups = node.start_caught_up().await;
         let expected = [b"kept".to_vec(), b".".repeat(20)].concat();
         assert_eq!(content(&groups, GroupId(0), "kept").await.unwrap(), expected);
         assert_eq!(content(&groups, GroupId(0), "gone").await, None);
@@ -310,9 +281,7 @@ fn segments_of_trimmed_bytes_are_freed() {
         drop(groups.propose(GroupId(0), create("log", b""), soon()).await);
         for number in 0..60_u8 {
             let body = [number; 8 << 10];
-            assert!(is_stored(
-                &groups.propose(GroupId(0), append("log", &body), soon()).await
-            ));
+            must_store(&groups, GroupId(0), append("log", &body)).await;
         }
         let all = groups.journal().segments().len();
         let row = groups.view(GroupId(0)).row(&name("log")).unwrap().unwrap();
@@ -334,10 +303,7 @@ fn segments_of_trimmed_bytes_are_freed() {
         .await;
 
         node.stop(groups, true).await;
-        let groups = node.start().await;
-        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
-        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
-        groups.wait_applied(GroupId(0), index).await.unwrap();
+        let groups = node.start_caught_up().await;
         let bytes = content(&groups, GroupId(0), "log").await.unwrap();
         let expected: Vec<u8> = (50..60_u8).flat_map(|number| [number; 8 << 10]).skip(5).collect();
         assert!(bytes == expected, "{} bytes instead of {}", bytes.len(), expected.len());
@@ -348,29 +314,17 @@ fn segments_of_trimmed_bytes_are_freed() {
 #[test]
 fn large_bodies_are_read_in_verified_pieces() {
     run(async {
-        let node = Node::new(1, &Arc::default());
-        let node = Node {
-            settings: Settings {
-                journal: config::Journal {
-                    segment: 4 << 20,
-                    ..config::Journal::default()
-                },
-                cache: config::Cache {
-                    tail: 0,
-                    ..config::Cache::default()
-                },
-                ..node.settings.clone()
-            },
-            ..node
-        };
-        let groups = node.start().await;
-        bootstrap(&groups, &[1]).await;
-        until("it leads", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let (_node, groups) = single_node_with(|node| {
+            node.settings.journal = config::Journal {
+                segment: 4 << 20,
+                ..config::Journal::default()
+            };
+            node.settings.cache.tail = 0;
+        })
+        .await;
         let body: Vec<u8> = (0..700_000_u32).map(|number| (number % 251) as u8).collect();
         drop(groups.propose(GroupId(0), create("big", b"head"), soon()).await);
-        assert!(is_stored(
-            &groups.propose(GroupId(0), append("big", &body), soon()).await
-        ));
+        must_store(&groups, GroupId(0), append("big", &body)).await;
         assert_eq!(
             content(&groups, GroupId(0), "big").await.unwrap(),
             [b"head".to_vec(), body].concat()
@@ -430,18 +384,7 @@ pub(super) async fn damage(node: &Node, pattern: &[u8]) {
 #[test]
 fn a_flipped_bit_is_never_served() {
     run(async {
-        let node = Node::new(1, &Arc::default());
-        let settings = Settings {
-            cache: config::Cache {
-                tail: 0,
-                ..config::Cache::default()
-            },
-            ..node.settings.clone()
-        };
-        let node = Node { settings, ..node };
-        let groups = node.start().await;
-        bootstrap(&groups, &[1]).await;
-        until("it leads", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
+        let (node, groups) = single_node_with(|node| node.settings.cache.tail = 0).await;
         drop(groups.propose(GroupId(0), create("a", b"whole,"), soon()).await);
         drop(
             groups

@@ -140,7 +140,7 @@ fn a_leader_without_a_quorum_confirms_no_release() {
 fn a_node_that_is_added_during_the_confirmation_keeps_its_replica() {
     run(async {
         let (_node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        must_store(&groups, GROUP, create("a", b"")).await;
         let (group, member) = (groups.group(GROUP), MemberId(2));
         let membership = || *group.machine.state().position().membership.log_id();
         let request = release_request(member);

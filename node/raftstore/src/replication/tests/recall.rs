@@ -5,7 +5,7 @@ use openraft::entry::RaftEntry;
 
 use super::one_node::single_node_with;
 use super::three_nodes::Three;
-use super::tiering::{move_all, store, term};
+use super::tiering::{first_object, move_all, store};
 use super::*;
 
 const GROUP: GroupId = GroupId(0);
@@ -18,16 +18,8 @@ fn cold_data_is_not_recalled_without_disk_space_or_without_its_store() {
             (node.cold, node.disk) = (Some(store.clone()), MemoryDisk::of_size(200 << 20));
         })
         .await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b"cold"), soon()).await));
-        move_all(
-            &groups,
-            &store,
-            ObjectId {
-                term: term(&groups),
-                sequence: 0,
-            },
-        )
-        .await;
+        must_store(&groups, GROUP, create("a", b"cold")).await;
+        move_all(&groups, &store, first_object(&groups)).await;
         assert_fails(
             groups.view(GROUP).machine.recall(&store, 0).await,
             "only 0 MiB of disk space are free",
@@ -56,10 +48,9 @@ fn trimmed_appends_of_a_recalled_chunk_are_collected() {
         let store = store();
         let (_node, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
         for write in [create("a", b"trimmed"), append("a", b"kept")] {
-            assert!(is_stored(&groups.propose(GROUP, write, soon()).await));
+            must_store(&groups, GROUP, write).await;
         }
-        let term = term(&groups);
-        move_all(&groups, &store, ObjectId { term, sequence: 0 }).await;
+        move_all(&groups, &store, first_object(&groups)).await;
         let view = groups.view(GROUP);
         let incarnation = view.row(&name("a")).unwrap().unwrap().incarnation;
         let trimmed = groups.propose(GROUP, trim("a", incarnation, Offset(7)), soon()).await;

@@ -13,7 +13,7 @@ const GROUP: GroupId = GroupId(0);
 fn a_group_that_has_had_a_leader_in_the_same_or_a_later_term_is_not_restored() {
     run(async {
         let (_node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b"kept"), soon()).await));
+        must_store(&groups, GROUP, create("a", b"kept")).await;
         let (term, last) = (term(&groups), groups.last_entry(GROUP));
         assert_eq!(
             groups.restoration(GROUP, term - 1).install_state().await,

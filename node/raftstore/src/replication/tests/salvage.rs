@@ -62,7 +62,7 @@ fn corrupt_records_after_the_last_checkpoint_are_reported_and_prevent_a_forced_r
     run(async {
         let (node, groups) = single_node().await;
         for command in [create("a", b"intact"), create("b", b"lost"), create("c", b"later")] {
-            assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+            must_store(&groups, GROUP, command).await;
         }
         let index = groups.view(GROUP).row(&name("b")).unwrap().unwrap().incarnation;
         let slot = groups.group(GROUP).machine.log.state().slot(index).unwrap();
@@ -99,7 +99,7 @@ fn a_truncated_journal_is_reported_and_prevents_a_forced_recovery() {
         run(async move {
             let (node, groups) = single_node().await;
             for command in [create("a", b"first"), append("a", b"second")] {
-                assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+                must_store(&groups, GROUP, command).await;
             }
             node.stop(groups, false).await;
             if is_truncated {
@@ -145,7 +145,7 @@ fn a_truncation_is_found_behind_a_hole_in_the_index() {
     run(async {
         let (node, groups) = single_node().await;
         for command in [create("a", b"first"), append("a", b"second")] {
-            assert!(is_stored(&groups.propose(GROUP, command, soon()).await));
+            must_store(&groups, GROUP, command).await;
         }
         node.stop(groups, false).await;
 
@@ -175,9 +175,9 @@ fn a_truncation_is_found_behind_a_hole_in_the_index() {
 fn an_unreadable_row_beside_the_streams_is_replaced_or_reported() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        must_store(&groups, GROUP, create("a", b"")).await;
         for _ in 0..40 {
-            assert!(is_stored(&groups.propose(GROUP, append("a", b"x"), soon()).await));
+            must_store(&groups, GROUP, append("a", b"x")).await;
         }
         maintain_until(&groups, "the log is purged", || groups.status()[0].purged.is_some()).await;
         node.stop(groups, false).await;

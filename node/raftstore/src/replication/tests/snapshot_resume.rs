@@ -3,7 +3,7 @@
 use node_model::ids::GroupId;
 use storage::journal::{Position, RecordLocation};
 
-use super::one_node::{maintain_until, single_node};
+use super::one_node::single_node;
 use super::three_nodes::Three;
 use super::*;
 use crate::keys::{Chunk, Key, KeyRange, Location};
@@ -39,12 +39,7 @@ async fn one_stopped_after(known: u64) -> (Three, usize) {
     for number in known..APPENDS {
         three.store(append("a", &body(number))).await;
     }
-    for place in (0..3).filter(|place| *place != stopped) {
-        maintain_until(&three.groups[place], "the log is purged", || {
-            three.groups[place].status()[0].purged.is_some_and(|id| id.index > last)
-        })
-        .await;
-    }
+    three.purge_beyond(last, stopped).await;
     (three, stopped)
 }
 
@@ -182,7 +177,7 @@ fn a_follower_with_most_of_the_history_is_sent_the_rest_and_damaged_bytes() {
 }
 
 #[test]
-fn a_node_of_an_early_version_is_sent_everything() {
+fn a_node_that_rejects_offers_is_sent_everything() {
     run(async {
         let (mut three, stopped) = one_stopped_after(40).await;
         three.network.no_offers.store(true, Ordering::Relaxed);
@@ -209,7 +204,7 @@ fn bytes_of_an_unfinished_snapshot_are_freed_when_the_group_continues_by_its_log
         };
         machine.log.state().resumable.add(7, 5, placed);
         assert!(machine.needs_segment(1_000));
-        assert!(is_stored(&groups.propose(GroupId(0), create("a", b"on"), soon()).await));
+        must_store(&groups, GroupId(0), create("a", b"on")).await;
         assert!(!machine.needs_segment(1_000));
         drop(machine);
         groups.shutdown().await;

@@ -15,7 +15,7 @@ const GROUP: GroupId = GroupId(0);
 fn a_group_that_is_shut_down_stores_and_confirms_nothing() {
     run(async {
         let (_node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b"data"), soon()).await));
+        must_store(&groups, GROUP, create("a", b"data")).await;
         let group = groups.group(GROUP);
         let (machine, vote) = (&group.machine, group.leading_vote().unwrap());
         groups.shutdown().await;
@@ -80,7 +80,7 @@ fn a_proposal_to_a_group_whose_log_has_failed_has_an_unknown_outcome() {
 fn a_shutdown_records_the_commit_of_the_last_entry() {
     run(async {
         let (node, groups) = single_node().await;
-        assert!(is_stored(&groups.propose(GROUP, create("a", b""), soon()).await));
+        must_store(&groups, GROUP, create("a", b"")).await;
         groups.shutdown().await;
         let (mut last, mut committed) = (None, None);
         let mut visit = |record: RecoveredRecord| match record.kind {

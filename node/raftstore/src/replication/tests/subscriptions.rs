@@ -10,7 +10,7 @@ use node_model::stream::{
     CommitFork, ForkBase, ForkOp, ForkOutcome, ForkRequest, Lifetime, PrepareFork, Retention, group_of,
 };
 
-use super::one_node::{maintain_until, single_node};
+use super::one_node::single_node;
 use super::three_nodes::Three;
 use super::*;
 
@@ -49,15 +49,7 @@ impl SubscribedNode {
 
     /// Commits a command in a group.
     pub(crate) async fn write_to(&self, group: GroupId, command: Command) -> Outcome {
-        let deadline = soon();
-        loop {
-            let attempt = async { self.groups.submit(group, &command, deadline).await?.outcome().await };
-            match attempt.await {
-                // A new leader accepts no writes before a quorum has acknowledged it.
-                Err(ProposeError::NotLeader) if Instant::now() < deadline => rt::sleep(Duration::from_millis(10)).await,
-                result => return result.unwrap(),
-            }
-        }
+        write_to(&self.groups, group, command).await
     }
 
     /// Commits a command in the group of its name.
@@ -384,10 +376,7 @@ fn a_raft_snapshot_carries_subscriptions_watches_and_the_outbox() {
         }
         let notify = SubscriptionOp::Notify(outbox(&leader, GROUP));
         three.store(notify.into_command()).await;
-        for groups in [&leader, &three.groups[(place + 2) % 3]] {
-            let is_purged = || groups.status()[0].purged.is_some_and(|id| id.index > last);
-            maintain_until(groups, "the log is purged", is_purged).await;
-        }
+        three.purge_beyond(last, stopped).await;
         three.groups[stopped] = three.nodes[stopped].start().await;
         three.same_everywhere().await;
         // The follower matches this one against the watch that it has received.

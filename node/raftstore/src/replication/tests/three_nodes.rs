@@ -73,6 +73,14 @@ impl Three {
         blob
     }
 
+    /// Purges the log of group 0 beyond the entry `index`, on all nodes except the one at this place.
+    pub(super) async fn purge_beyond(&self, index: u64, except: usize) {
+        for place in (0..3).filter(|place| *place != except) {
+            let is_purged = || self.groups[place].status()[0].purged.is_some_and(|id| id.index > index);
+            maintain_until(&self.groups[place], "the log is purged", is_purged).await;
+        }
+    }
+
     pub(super) async fn same_everywhere(&self) {
         let applied = || {
             self.groups
@@ -272,10 +280,7 @@ fn a_snapshot_replaces_the_cached_producers_of_a_running_follower() {
         for seq in 1..60 {
             three.store(append_by("a", &[7; 4500], Some(("p", 0, seq)))).await;
         }
-        for place in (0..3).filter(|place| *place != isolated) {
-            let is_purged = || three.groups[place].status()[0].purged.is_some_and(|id| id.index > 40);
-            maintain_until(&three.groups[place], "the log is purged", is_purged).await;
-        }
+        three.purge_beyond(40, isolated).await;
         three.network.cut.lock().unwrap().clear();
         three.same_everywhere().await;
         let (_, producer) = three.groups[isolated]
@@ -317,12 +322,7 @@ fn a_follower_that_fell_behind_gets_a_snapshot_with_its_producers() {
         }
         three.store(create("b", &[9; 20_000])).await;
         three.store(delete("old")).await;
-        for place in (0..3).filter(|place| *place != stopped) {
-            maintain_until(&three.groups[place], "the log is purged", || {
-                three.groups[place].status()[0].purged.is_some_and(|id| id.index > 40)
-            })
-            .await;
-        }
+        three.purge_beyond(40, stopped).await;
         for round in 0..3 {
             three.groups[stopped] = three.nodes[stopped].start().await;
             if round < 2 {
@@ -424,10 +424,7 @@ fn a_snapshot_waits_until_the_index_has_space() {
         for _ in 0..60 {
             three.store(append("a", b"x")).await;
         }
-        for place in (0..3).filter(|place| *place != behind) {
-            let is_purged = || three.groups[place].status()[0].purged.is_some_and(|id| id.index > 40);
-            maintain_until(&three.groups[place], "the log is purged", is_purged).await;
-        }
+        three.purge_beyond(40, behind).await;
         *three.nodes[behind].index.is_full.lock().unwrap() = true;
         three.network.cut.lock().unwrap().clear();
         let status = || three.groups[behind].status().remove(0);

@@ -82,13 +82,20 @@ pub(super) async fn move_all(groups: &Groups, store: &Store, object: ObjectId) -
 /// Two streams of ten bytes each.
 async fn create_a_and_b(groups: &Groups) {
     for stream in ["a", "b"] {
-        let created = groups.propose(GroupId(0), create(stream, b"1234567890"), soon()).await;
-        assert!(is_stored(&created));
+        must_store(groups, GroupId(0), create(stream, b"1234567890")).await;
     }
 }
 
 pub(super) fn term(groups: &Groups) -> u64 {
     groups.leading_term(GroupId(0)).expect("it leads")
+}
+
+/// The first object of the leader's term.
+pub(super) fn first_object(groups: &Groups) -> ObjectId {
+    ObjectId {
+        term: term(groups),
+        sequence: 0,
+    }
 }
 
 fn ends(groups: &Groups, stream: &str) -> Vec<Offset> {
@@ -131,10 +138,7 @@ fn reads_from_a_hanging_store_hold_no_threads() {
         };
         let (_node, groups) = single_node_with(forgetful).await;
         create_a_and_b(&groups).await;
-        let object = ObjectId {
-            term: term(&groups),
-            sequence: 0,
-        };
+        let object = first_object(&groups);
         move_all(&groups, &store, object).await;
         let view = groups.view(GroupId(0));
         let row = view.row(&name("a")).unwrap().expect("it is there");
@@ -163,7 +167,7 @@ fn tiered_bytes_are_read_as_before_and_the_journal_is_freed() {
             } else {
                 append(&format!("s{stream}"), &body)
             };
-            assert!(is_stored(&groups.propose(GroupId(0), command, soon()).await));
+            must_store(&groups, GroupId(0), command).await;
             written[stream].extend(&body);
         }
         let ends_before: Vec<_> = (0..3).map(|stream| ends(&groups, &format!("s{stream}"))).collect();
@@ -171,10 +175,7 @@ fn tiered_bytes_are_read_as_before_and_the_journal_is_freed() {
         let segments = groups.journal().segments().len();
         assert!(segments > 4, "{segments}");
 
-        let object = ObjectId {
-            term: term(&groups),
-            sequence: 0,
-        };
+        let object = first_object(&groups);
         for outcome in move_all(&groups, &store, object).await {
             assert_eq!(outcome, Ok(Outcome::Tiered { is_valid: true }));
         }
@@ -195,19 +196,14 @@ fn tiered_bytes_are_read_as_before_and_the_journal_is_freed() {
             groups.journal().segments().len() <= 3
         })
         .await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), append("s0", b"new"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), append("s0", b"new")).await;
         written[0].extend(b"new");
         assert_eq!(groups.view(GroupId(0)).tier_sizes().hot_streams, 1);
 
         // Without the caches, and then without the unflushed part of the index.
         for crash in [false, true] {
             node.stop(groups.clone(), crash).await;
-            let groups = node.start().await;
-            until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
-            let index = groups.read_index(GroupId(0), soon()).await.unwrap();
-            groups.wait_applied(GroupId(0), index).await.unwrap();
+            let groups = node.start_caught_up().await;
             for (number, bytes) in written.iter().enumerate() {
                 let stream = format!("s{number}");
                 assert!(
@@ -270,10 +266,7 @@ fn an_object_is_needed_as_long_as_chunks_refer_to_it() {
         let store = store();
         let (_, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
         create_a_and_b(&groups).await;
-        let object = ObjectId {
-            term: term(&groups),
-            sequence: 0,
-        };
+        let object = first_object(&groups);
         move_all(&groups, &store, object).await;
         let of = |groups: &Groups| {
             groups
@@ -305,9 +298,7 @@ fn an_object_of_another_term_is_ignored() {
     run(async {
         let store = store();
         let (_, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), create("a", b"bytes"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), create("a", b"bytes")).await;
         for wrong in [term(&groups) + 1, term(&groups) - 1] {
             let object = ObjectId {
                 term: wrong,
@@ -327,9 +318,7 @@ fn an_object_of_another_term_is_ignored() {
 fn bytes_from_before_there_was_a_cold_store_are_counted() {
     run(async {
         let (mut node, groups) = single_node_with(|_| {}).await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), create("a", b"bytes"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), create("a", b"bytes")).await;
         assert_eq!(
             groups.view(GroupId(0)).tier_sizes().hot_streams,
             0,
@@ -348,13 +337,8 @@ fn a_node_with_tiered_bytes_does_not_start_without_the_cold_store() {
     run(async {
         let store = store();
         let (mut node, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), create("a", b"bytes"), soon()).await
-        ));
-        let object = ObjectId {
-            term: term(&groups),
-            sequence: 0,
-        };
+        must_store(&groups, GroupId(0), create("a", b"bytes")).await;
+        let object = first_object(&groups);
         move_all(&groups, &store, object).await;
         node.stop(groups, false).await;
         node.cold = None;
@@ -371,10 +355,7 @@ fn a_node_without_the_cold_store_does_not_install_a_snapshot_with_tiered_bytes()
         three.network.cut.lock().unwrap().push(MemberId(3));
         three.store(create("a", b"bytes")).await;
         let leader = &three.groups[three.leader(GroupId(0)).await];
-        let object = ObjectId {
-            term: term(leader),
-            sequence: 0,
-        };
+        let object = first_object(leader);
         assert_eq!(
             move_all(leader, &store, object).await,
             [Ok(Outcome::Tiered { is_valid: true })]
@@ -382,10 +363,7 @@ fn a_node_without_the_cold_store_does_not_install_a_snapshot_with_tiered_bytes()
         for _ in 0..60 {
             three.store(append("a", b"x")).await;
         }
-        for groups in &three.groups[..2] {
-            let is_purged = || groups.status()[0].purged.is_some_and(|id| id.index > 40);
-            maintain_until(groups, "the log is purged", is_purged).await;
-        }
+        three.purge_beyond(40, 2).await;
         three.network.cut.lock().unwrap().clear();
         let reason = three.groups[2].fatal().await;
         assert!(reason.contains("cold.backend"), "{reason}");
@@ -403,7 +381,7 @@ fn the_roster_is_never_tiered() {
             ..create("any", b"members")
         };
         for command in [roster, create("a", b"bytes")] {
-            assert!(is_stored(&groups.propose(GroupId(0), command, soon()).await));
+            must_store(&groups, GroupId(0), command).await;
         }
         let view = groups.view(GroupId(0));
         let other = view.row(&name("a")).unwrap().expect("it exists").incarnation;
@@ -422,19 +400,15 @@ fn a_full_journal_refuses_appends_until_bytes_have_moved() {
         let (_, groups) = single_node_with(set_up).await;
         let body = [7; 1000];
         for stored in [create("a", &body), append("a", &body), append("a", &body)] {
-            assert!(is_stored(&groups.propose(GroupId(0), stored, soon()).await));
+            must_store(&groups, GroupId(0), stored).await;
         }
         let refused = groups.propose(GroupId(0), append("a", &body), soon()).await;
         assert_eq!(refused, Err(ProposeError::ColdBehind));
         // Commands without a body are accepted.
-        let other = groups.propose(GroupId(0), create("b", b""), soon()).await;
-        assert!(is_stored(&other), "{other:?}");
-        let object = ObjectId {
-            term: term(&groups),
-            sequence: 0,
-        };
+        must_store(&groups, GroupId(0), create("b", b"")).await;
+        let object = first_object(&groups);
         move_all(&groups, &store, object).await;
-        assert!(is_stored(&groups.propose(GroupId(0), append("a", &body), soon()).await));
+        must_store(&groups, GroupId(0), append("a", &body)).await;
         groups.shutdown().await;
     });
 }
@@ -462,15 +436,10 @@ fn a_body_uploaded_ahead_is_read_like_others_and_takes_no_space_in_the_journal()
     run(async {
         let store = store();
         let (node, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(
-            &groups.propose(GroupId(0), create("a", b"before"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), create("a", b"before")).await;
         let incarnation = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap().incarnation;
         let large: Vec<u8> = (0..600_000_u32).map(|at| (at % 251) as u8).collect();
-        let object = ObjectId {
-            term: term(&groups),
-            sequence: 0,
-        };
+        let object = first_object(&groups);
         let command = Command {
             external_body: Some(upload_ahead(&store, object, incarnation, &large).await),
             ..append("a", b"")
@@ -480,9 +449,7 @@ fn a_body_uploaded_ahead_is_read_like_others_and_takes_no_space_in_the_journal()
             matches!(&appended, Ok(Outcome::Appended { position, .. }) if position.tail == Offset(600_006)),
             "{appended:?}"
         );
-        assert!(is_stored(
-            &groups.propose(GroupId(0), append("a", b"behind"), soon()).await
-        ));
+        must_store(&groups, GroupId(0), append("a", b"behind")).await;
         let tiers = groups.view(GroupId(0)).tier_sizes();
         assert_eq!((tiers.hot_bytes, tiers.cold_bytes, tiers.objects), (12, 600_000, 1));
         assert_eq!(groups.view(GroupId(0)).check_tier_accounting().unwrap(), None);
@@ -501,10 +468,7 @@ fn a_body_uploaded_ahead_is_read_like_others_and_takes_no_space_in_the_journal()
         assert_eq!(groups.view(GroupId(0)).check_tier_accounting().unwrap(), None);
 
         node.stop(groups, true).await;
-        let groups = node.start().await;
-        until("it leads again", || groups.leader(GroupId(0)) == Leader::ThisNode).await;
-        let index = groups.read_index(GroupId(0), soon()).await.unwrap();
-        groups.wait_applied(GroupId(0), index).await.unwrap();
+        let groups = node.start_caught_up().await;
         assert!(content(&groups, GroupId(0), "a").await == Some(all));
         assert_eq!(
             groups.propose(GroupId(0), delete("a"), soon()).await,
@@ -521,7 +485,7 @@ fn a_body_uploaded_ahead_is_valid_only_in_its_term_and_for_its_stream() {
     run(async {
         let store = store();
         let (_, groups) = single_node_with(|node| node.cold = Some(store.clone())).await;
-        assert!(is_stored(&groups.propose(GroupId(0), create("a", b""), soon()).await));
+        must_store(&groups, GroupId(0), create("a", b"")).await;
         let incarnation = groups.view(GroupId(0)).row(&name("a")).unwrap().unwrap().incarnation;
         let now = term(&groups);
         for (sequence, term, incarnation) in [
