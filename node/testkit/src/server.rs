@@ -170,10 +170,31 @@ impl Server {
         self.read(&format!("{path}?offset={earliest}")).await
     }
 
+    /// The body of a GET of `path`, whatever its status.
+    pub async fn text_at(&self, path: &str) -> String {
+        String::from_utf8_lossy(self.call_at("GET", path, &[], b"").await.body()).into_owned()
+    }
+
+    /// The value of a sample in `/metrics`, by its name and labels.
+    pub async fn metric(&self, sample: &str) -> u64 {
+        let (metrics, prefix) = (self.text_at("/metrics").await, format!("{sample} "));
+        let value = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
+        value.unwrap_or_else(|| panic!("{sample} is not in:\n{metrics}"))
+    }
+
     pub async fn connect(&self) -> TcpStream {
         TcpStream::connect(&self.node.address().to_string())
             .await
             .expect("a connection")
+    }
+
+    /// Opens a connection, and sends these bytes.
+    pub async fn connect_and_send(&self, bytes: impl AsRef<[u8]>) -> TcpStream {
+        let mut stream = self.connect().await;
+        stream.write_all(bytes.as_ref()).await.expect("an open connection");
+        stream
     }
 
     /// Sends bytes, and reads until the node closes the connection or is silent for `silence`.
@@ -201,6 +222,21 @@ pub fn parsed(text: impl AsRef<[u8]>) -> serde_json::Value {
 }
 
 pub const TEXT: [(&str, &str); 1] = [("content-type", "text/plain")];
+
+/// The headers of an idempotent producer that writes text.
+pub fn producer<'a>(id: &'a str, epoch: &'a str, seq: &'a str) -> [(&'a str, &'a str); 4] {
+    [
+        TEXT[0],
+        ("producer-id", id),
+        ("producer-epoch", epoch),
+        ("producer-seq", seq),
+    ]
+}
+
+/// The offset of a position, without a token.
+pub fn offset(position: u64) -> String {
+    format!("{position:020}")
+}
 
 /// The value of a header, or `""`. Of an offset it is the position: its token is checked here, and left out.
 pub fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
@@ -238,4 +274,11 @@ pub fn code(answer: &Response<Bytes>) -> String {
         "{body}"
     );
     body["error"]["code"].as_str().expect("a code").to_owned()
+}
+
+/// Checks the status and the [`code`] of an error.
+#[track_caller]
+pub fn assert_error(answer: &Response<Bytes>, status: u16, expected_code: &str) {
+    let found = (answer.status().as_u16(), code(answer));
+    assert_eq!(found, (status, expected_code.to_owned()), "{answer:?}");
 }

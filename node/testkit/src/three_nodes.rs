@@ -51,14 +51,24 @@ pub async fn three(change: impl Fn(&mut Config)) -> Vec<Server> {
 
 /// The same, each in such an environment.
 pub async fn three_in(environment: impl Fn() -> Environment, change: impl Fn(&mut Config)) -> Vec<Server> {
+    let servers = start_all(&configs(change), &[(); 3].map(|()| environment())).await;
+    until_all_ready(&servers).await;
+    servers
+}
+
+/// Starts a node for each configuration and its environment, without waiting until they are ready.
+pub async fn start_all(configs: &[Config], environments: &[Environment]) -> Vec<Server> {
     let mut servers = Vec::new();
-    for config in configs(change) {
-        servers.push(Server::start(config, environment()).await);
-    }
-    for server in &servers {
-        until_status(server, "/readyz/cluster", 200).await;
+    for (config, environment) in configs.iter().zip(environments) {
+        servers.push(Server::start(config.clone(), environment.clone()).await);
     }
     servers
+}
+
+pub async fn until_all_ready(servers: &[Server]) {
+    for server in servers {
+        until_status(server, "/readyz/cluster", 200).await;
+    }
 }
 
 pub async fn until_status(server: &Server, path: &str, status: u16) {

@@ -12,7 +12,7 @@ use node::{
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 
-use crate::server::{Server, TEXT, code, environment, header, with_environment, with_server};
+use crate::server::{Server, TEXT, assert_error, code, environment, header, with_environment, with_server};
 
 pub(crate) use node_testkit::cluster::OPERATOR;
 
@@ -26,8 +26,25 @@ pub(crate) fn with_rules(more: &str, test: impl AsyncFnOnce(&Server)) {
 
 /// The same in an environment that has rules.
 pub(crate) fn with_rules_in(environment: Environment, test: impl AsyncFnOnce(&Server)) {
-    let with_rules = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
-    with_environment(environment, with_rules, test);
+    with_environment(environment, use_rules, test);
+}
+
+/// The setting that goes with an environment that has rules.
+pub(crate) fn use_rules(config: &mut Config) {
+    config.access.rules = Some("access.toml".to_owned());
+}
+
+/// The entry of a token whose text is its name. Without scopes, it applies to all streams.
+pub(crate) fn entry(name: &str, rights: &[Right], on: &[&str], expires_ms: Option<u64>) -> String {
+    let on: Vec<String> = on.iter().map(|scope| (*scope).to_owned()).collect();
+    let token = NewToken {
+        name,
+        token: name,
+        rights,
+        on: &on,
+        expires_ms,
+    };
+    token.to_toml()
 }
 
 /// An environment where the writer may do everything with streams, the reader may read the bucket `chat`, and `more` holds.
@@ -279,10 +296,7 @@ fn limits_answer_429_until_there_is_room_again() {
         // Requests a second.
         let slow = ("/v1/stream/slow/a", &[("authorization", "Bearer of the writer")]);
         let limited = server.call_at("GET", slow.0, slow.1, b"").await;
-        assert_eq!(
-            (limited.status().as_u16(), code(&limited).as_str()),
-            (429, "rate_limited")
-        );
+        assert_error(&limited, 429, "rate_limited");
         assert_eq!(header(limited.headers(), "retry-after"), "1");
         rt::sleep(Duration::from_secs(1)).await;
         assert_eq!(server.call_at("GET", slow.0, slow.1, b"").await.status(), 200);

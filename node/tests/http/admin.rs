@@ -11,7 +11,10 @@ use tokio::io::AsyncWriteExt;
 
 use crate::{
     ports::free_authorities,
-    server::{Server, TEXT, code, environment, read_until_silence, single_node, with_config, with_server, within},
+    server::{
+        Server, TEXT, assert_error, environment, producer, read_until_silence, single_node, with_config, with_server,
+        within,
+    },
 };
 
 async fn json(server: &Server, path: &str) -> (u16, Value) {
@@ -71,12 +74,8 @@ fn a_second_listener_serves_the_same() {
 fn a_shutdown_finishes_requests_and_refuses_new_connections() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let mut half = server.connect().await;
-        half.write_all(
-            b"POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 10\r\n\r\n12345",
-        )
-        .await
-        .unwrap();
+        let request = b"POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nContent-Length: 10\r\n\r\n12345";
+        let mut half = server.connect_and_send(request).await;
         rt::sleep(Duration::from_millis(100)).await;
         let node = server.node.clone();
         let ending = rt::spawn("ending", async move { node.shutdown(Duration::from_secs(5)).await });
@@ -218,7 +217,7 @@ fn a_full_disk_refuses_appends_until_streams_are_deleted() {
             stored += 1;
             assert!(stored < 256, "8 MiB hold at most 256 appends of 32 KiB");
         };
-        assert_eq!((refused.status().as_u16(), code(&refused).as_str()), (507, "disk_full"));
+        assert_error(&refused, 507, "disk_full");
         assert!(stored > 128, "only {stored} times 32 KiB of 8 MiB were stored");
         assert_eq!(append("other", b"x").await.status(), 507);
         assert_eq!(server.read("large").await.len(), stored * body.len(), "reads go on");
@@ -240,32 +239,22 @@ fn only_requests_that_store_data_count_as_appends() {
     with_server(async |server: &Server| {
         server.create("chat/a").await;
         let (text, json) = (("content-type", "text/plain"), ("content-type", "application/json"));
-        let producer = [
-            text,
-            ("producer-id", "p"),
-            ("producer-epoch", "0"),
-            ("producer-seq", "0"),
-        ];
+        let produced = producer("p", "0", "0");
         let batch = r#"{"headers":{"content-type":"text/plain"},
             "items":[{"stream":"chat/a","body":"x"},{"stream":"chat/a","body":"y"}]}"#;
         // A POST, and the appends so far.
-        let table: [(&str, &[_], &str, u32); 6] = [
+        let table: [(&str, &[_], &str, u64); 6] = [
             ("/v1/follow?live=false", &[json], r#"{"streams":{"chat/a":null}}"#, 0),
             ("/v1/stream/chat/a", &[text], "x", 1),
-            ("/v1/stream/chat/a", &producer, "x", 2),
-            ("/v1/stream/chat/a", &producer, "x", 2),
+            ("/v1/stream/chat/a", &produced, "x", 2),
+            ("/v1/stream/chat/a", &produced, "x", 2),
             ("/v1/append", &[json], batch, 4),
             ("/v1/stream/chat/a", &[("stream-closed", "true")], "", 4),
         ];
         for (path, headers, body, appends) in table {
             let response = server.call_at("POST", path, headers, body.as_bytes()).await;
             assert!(response.status().is_success(), "{path}: {response:?}");
-            let metrics = server.call_at("GET", "/metrics", &[], b"").await;
-            let line = format!("\nholdfast_http_appends_total {appends}\n");
-            assert!(
-                String::from_utf8_lossy(metrics.body()).contains(&line),
-                "{path}: {line}"
-            );
+            assert_eq!(server.metric("holdfast_http_appends_total").await, appends, "{path}");
         }
     });
 }

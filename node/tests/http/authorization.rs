@@ -5,13 +5,13 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join;
 use net::rt;
 use node::{
-    access::{Access, NewToken, Right},
+    access::{Access, Right},
     config::{CacheScope, Config, OnSnapshot},
     server::Environment,
 };
 use node_testkit::time::ManualClock;
 
-use crate::access::{READER, WRITER, ask, jwt, ruled, rules, with_rules, with_rules_in};
+use crate::access::{READER, WRITER, ask, entry, jwt, ruled, rules, with_rules, with_rules_in};
 use crate::live::{Event, Events};
 use crate::server::{Server, TEXT, code, environment, header, with_environment};
 
@@ -175,16 +175,7 @@ fn a_token_that_cannot_be_verified_yet_gets_503() {
 #[test]
 fn a_live_read_ends_when_its_authorization_ends() {
     const NOW_MS: u64 = 1_800_000_000_000;
-    let token = |right, expires_ms| {
-        let token = NewToken {
-            name: "follower",
-            token: "follower",
-            rights: &[right],
-            on: &[],
-            expires_ms,
-        };
-        token.to_toml()
-    };
+    let token = |right, expires_ms| entry("follower", &[right], &[], expires_ms);
     let permanent = token(Right::Read, None);
     let anonymous = "[anonymous]\non = \"all\"\nrights = [\"read\"]\n".to_owned();
     let parameter = "&access_token=follower";

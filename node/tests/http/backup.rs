@@ -17,10 +17,10 @@ use node_testkit::time::until;
 use storage::cold::ColdStore;
 
 use crate::{
-    doubles::FaultyStore,
+    doubles::{FaultyStore, on},
     recovery::{DATA, corrupt_data, until_backed_up, use_bucket, write},
     server::{Server, environment, single_node, within},
-    three_nodes::{configs, end, three_in, until_status},
+    three_nodes::{configs, end, start_all, three_in, until_status},
 };
 
 fn audited(config: &mut Config) {
@@ -29,13 +29,6 @@ fn audited(config: &mut Config) {
     config.cold.every = Duration::from_millis(50);
     config.cold.hot_age = Duration::from_millis(100);
     config.cold.patience = Duration::from_millis(200);
-}
-
-fn on(store: &Arc<FaultyStore>) -> Environment {
-    Environment {
-        cold: Some(store.clone()),
-        ..environment()
-    }
 }
 
 async fn start_empty(store: &Arc<FaultyStore>, policy: ExistingBackup) -> Server {
@@ -143,10 +136,6 @@ fn a_stop_before_the_store_is_verified_completes_the_backup() {
     });
 }
 
-async fn text_at(server: &Server, path: &str) -> String {
-    String::from_utf8_lossy(server.call_at("GET", path, &[], b"").await.body()).into_owned()
-}
-
 #[test]
 fn lost_backup_files_and_ownership_records_are_rewritten_in_every_generation() {
     within(async {
@@ -177,7 +166,7 @@ fn a_missing_object_is_reported_until_it_returns() {
     within(async {
         let (server, store) = backed_up_node().await;
         let failed_audits = async || {
-            let metrics = text_at(&server, "/metrics").await;
+            let metrics = server.text_at("/metrics").await;
             metrics
                 .lines()
                 .filter(|it| it.starts_with("holdfast_cold_audit_failed") && it.ends_with(" 1"))
@@ -187,10 +176,7 @@ fn a_missing_object_is_reported_until_it_returns() {
         until_problem(&server, &lost[0].0).await;
         assert_eq!(failed_audits().await, 1);
         assert_eq!(
-            text_at(&server, "/cluster/nodes")
-                .await
-                .matches("backup_age_ms")
-                .count(),
+            server.text_at("/cluster/nodes").await.matches("backup_age_ms").count(),
             3
         );
         put(&store, lost).await;
@@ -207,13 +193,7 @@ fn a_backup_that_cannot_be_rewritten_is_reported_and_has_no_age() {
         store.unreachable.set("/record/", 0);
         delete(&store, "/record/").await;
         until_problem(&server, "is incomplete").await;
-        assert!(
-            text_at(&server, "/cluster/nodes")
-                .await
-                .matches("backup_age_ms")
-                .count()
-                < 4
-        );
+        assert!(server.text_at("/cluster/nodes").await.matches("backup_age_ms").count() < 4);
         store.unreachable.clear();
         until_backed_up(&server, &store, 0).await;
         until_healthy(&server).await;
@@ -247,7 +227,7 @@ fn a_corrupt_record_is_named_as_the_cause_of_an_incomplete_backup() {
 fn an_empty_node_bootstraps_beside_the_backup_of_a_stopped_node_only_if_told_to() {
     within(async {
         let (server, store) = backed_up_node().await;
-        let cluster = server.node.status().membership.cluster.unwrap().to_string();
+        let cluster = cluster_of(&server);
         let expect_wait = async |policy, reason: &str| {
             let empty = start_empty(&store, policy).await;
             until_waiting(&empty, reason).await;
@@ -341,11 +321,8 @@ fn a_heartbeat_that_outlives_its_sender_does_not_let_a_replacement_start_empty()
 fn all_nodes_name_the_backup_of_the_single_node_from_which_they_may_have_grown() {
     within(async {
         let (server, store) = backed_up_node().await;
-        let cluster = server.node.status().membership.cluster.unwrap().to_string();
-        let mut servers = Vec::new();
-        for config in configs(audited) {
-            servers.push(Server::start(config, on(&store)).await);
-        }
+        let cluster = cluster_of(&server);
+        let servers = start_all(&configs(audited), &[(); 3].map(|()| on(&store))).await;
         // Also while its owner runs, which may be the rest of their cluster.
         rt::sleep(SEVERAL_CHECKS).await;
         end(vec![server]).await;

@@ -12,7 +12,7 @@ use node_testkit::cluster::{EDGE, GROUPS, TestCluster, stream_in};
 use serde_json::{Value, json};
 
 use crate::access::{WRITER, jwt, with_rules};
-use crate::server::{Server, TEXT, code, environment, header, positions, with_config, with_server, within};
+use crate::server::{Server, TEXT, code, environment, header, positions, producer, with_config, with_server, within};
 use crate::three_nodes::{configs, end};
 
 fn request(items: Value) -> Vec<u8> {
@@ -48,14 +48,7 @@ fn outcomes(mut results: Vec<Value>) -> Vec<String> {
 
 #[test]
 fn an_item_has_the_result_of_the_single_request() {
-    let producer = |epoch, seq| {
-        vec![
-            TEXT[0],
-            ("producer-id", "p"),
-            ("producer-epoch", epoch),
-            ("producer-seq", seq),
-        ]
-    };
+    let producer = |epoch, seq| producer("p", epoch, seq).to_vec();
     let steps = [
         ("POST", TEXT.to_vec(), "missing"),
         ("PUT", vec![TEXT[0], ("stream-idle-timeout", "60")], ""),
@@ -263,19 +256,9 @@ fn a_rejected_request_stores_nothing_and_the_largest_one_fits() {
         assert_eq!(server.read("a").await, "");
         let results = send(server, &format!("?wait_ms={}", u64::MAX), &[], items(32, 8000)).await;
         assert_eq!(outcomes(results), ["204"; 32]);
-        let metrics = server.call_at("GET", "/metrics", &[], b"").await;
-        for line in [
-            "holdfast_http_held_bytes 0",
-            r#"holdfast_http_requests_total{method="POST",status="204"} 32"#,
-        ] {
-            assert!(
-                str::from_utf8(metrics.body())
-                    .unwrap()
-                    .lines()
-                    .any(|found| found == line),
-                "{line}"
-            );
-        }
+        assert_eq!(server.metric("holdfast_http_held_bytes").await, 0);
+        let appended = r#"holdfast_http_requests_total{method="POST",status="204"}"#;
+        assert_eq!(server.metric(appended).await, 32);
     });
 }
 

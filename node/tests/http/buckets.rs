@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::server::{Server, TEXT, code, header, with_server};
+use crate::server::{Server, TEXT, assert_error, code, header, with_server};
 
 #[test]
 fn both_url_shapes_address_the_same_stream() {
@@ -25,10 +25,7 @@ fn both_url_shapes_address_the_same_stream() {
 
         assert_eq!(server.call_at("DELETE", "/demo/greeting", &[], b"").await.status(), 204);
         let gone = server.call("GET", "demo/greeting", &[], b"").await;
-        assert_eq!(
-            (gone.status().as_u16(), code(&gone).as_str()),
-            (404, "stream_not_found")
-        );
+        assert_error(&gone, 404, "stream_not_found");
     });
 }
 
@@ -233,10 +230,7 @@ fn buckets_are_listed_by_name_in_pages() {
 fn streams_are_listed_by_name_in_pages() {
     with_server(async |server: &Server| {
         let missing = server.call_at("GET", "/demo/streams", &[], b"").await;
-        assert_eq!(
-            (missing.status().as_u16(), code(&missing).as_str()),
-            (404, "bucket_not_found")
-        );
+        assert_error(&missing, 404, "bucket_not_found");
         assert_eq!(ask(server, "PUT", "/demo").await.0, 201);
         let empty = list(server, "").await;
         assert_eq!(
@@ -310,7 +304,7 @@ fn a_put_that_was_meant_for_a_stream_creates_no_bucket() {
         ];
         for (sent, body) in table {
             let rejected = server.call_at("PUT", "/my-stream", &[sent], body).await;
-            assert_eq!((rejected.status().as_u16(), &*code(&rejected)), (400, "not_a_stream"));
+            assert_error(&rejected, 400, "not_a_stream");
             assert!(String::from_utf8_lossy(rejected.body()).contains("/v1/stream/my-stream"));
         }
         // The 201 also shows that no earlier request created the bucket.

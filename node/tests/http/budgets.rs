@@ -41,12 +41,8 @@ fn bearer(tenant: &str) -> String {
 async fn send(server: &Server, tenant: &str, line: &str, body: &str, missing: usize) -> TcpStream {
     let (bearer, len) = (bearer(tenant), body.len() + missing);
     let headers = format!("Authorization: {bearer}\r\nContent-Type: text/plain\r\nContent-Length: {len}");
-    let mut connection = server.connect().await;
     let request = format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n\r\n{body}");
-    connection
-        .write_all(request.as_bytes())
-        .await
-        .expect("an open connection");
+    let connection = server.connect_and_send(request).await;
     rt::sleep(MOMENT).await;
     connection
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use net::rt;
 use node::config::{CacheScope, Config, ReadConsistency};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 
 use crate::{
-    server::{Server, TEXT, code, environment, header, with_config, with_server, within},
+    server::{Server, TEXT, assert_error, code, environment, header, with_config, with_server, within},
     three_nodes::three,
 };
 
@@ -179,11 +179,9 @@ fn deleting_a_stream_aborts_its_reads() {
                 server.append("s", &numbered_lines(1 << 20)).await;
             }
             // The reader takes a little and pauses: socket buffers hold much less than 24 MiB.
-            let mut reader = server.connect().await;
-            reader
-                .write_all(b"GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n")
-                .await
-                .unwrap();
+            let mut reader = server
+                .connect_and_send(b"GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                .await;
             let mut some = [0; 1000];
             reader.read_exact(&mut some).await.unwrap();
             assert!(some.starts_with(b"HTTP/1.1 200"));
@@ -208,11 +206,9 @@ fn a_stalled_reader_is_disconnected() {
             for _ in 0..24 {
                 server.append("s", &numbered_lines(1 << 20)).await;
             }
-            let mut reader = server.connect().await;
-            reader
-                .write_all(b"GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n")
-                .await
-                .unwrap();
+            let mut reader = server
+                .connect_and_send(b"GET /v1/stream/s HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                .await;
             rt::sleep(Duration::from_millis(1500)).await;
             let mut got = Vec::new();
             // The connection ended, by FIN or reset, before everything was sent.
@@ -331,7 +327,7 @@ fn max_bytes_limits_an_answer_to_whole_messages_and_characters() {
             }
         }
         let refused = server.call("GET", "s?max_bytes=0", &[], b"").await;
-        assert_eq!((refused.status().as_u16(), code(&refused).as_str()), (400, "bad_query"));
+        assert_error(&refused, 400, "bad_query");
     });
 }
 
@@ -394,7 +390,7 @@ fn the_default_consistency_is_configurable() {
         let asked = servers[2]
             .call("GET", "demo/s?consistency=linearizable", &[], b"")
             .await;
-        assert_eq!((asked.status().as_u16(), code(&asked).as_str()), (503, "no_leader"));
+        assert_error(&asked, 503, "no_leader");
         servers[2].node.shutdown(Duration::ZERO).await;
     });
 }

@@ -113,8 +113,7 @@ fn a_leader_whose_clock_jumps_stamps_the_true_time_and_leads_nothing_until_it_is
             for node in 1..=3 {
                 assert_eq!(fixture.problems(node).await, [problem.as_str()]);
             }
-            let metrics = fixture.cluster.node(3).call_at("GET", "/metrics", &[], b"").await;
-            let metrics = String::from_utf8_lossy(metrics.body());
+            let metrics = fixture.cluster.node(3).text_at("/metrics").await;
             let mut lines = metrics.lines();
             let offset = lines.find_map(|line| line.strip_prefix("holdfast_clock_offset_seconds "));
             assert_eq!((offset.unwrap().parse::<f64>().unwrap() / 3600.0).round() as i64, hours);

@@ -14,8 +14,8 @@ use node::{
 
 use crate::access::{WRITER, ask, ruled};
 use crate::live::{Event, Events};
-use crate::server::{Server, TEXT, code, environment, header, within};
-use crate::three_nodes::{configs, end, three, three_in, until_status};
+use crate::server::{Server, TEXT, assert_error, code, environment, header, producer, within};
+use crate::three_nodes::{configs, end, start_all, three, three_in, until_status};
 
 #[test]
 fn every_node_reads_what_another_has_acknowledged() {
@@ -117,7 +117,7 @@ fn a_node_without_a_majority_reports_it_and_serves_local_reads() {
         let alone = &servers[2];
 
         let read = alone.call("GET", "s", &[], b"").await;
-        assert_eq!((read.status().as_u16(), code(&read).as_str()), (503, "no_leader"));
+        assert_error(&read, 503, "no_leader");
         assert!(read.headers().contains_key("retry-after"));
         let written = alone.call("POST", "s", &TEXT, b"lost").await;
         assert!(
@@ -159,7 +159,7 @@ fn a_node_without_a_majority_reports_it_and_serves_local_reads() {
         // The node may know of a later commit that it has not applied, so the offset may exist.
         let beyond = "s?consistency=local&offset=00000000000000000006";
         let local = alone.call("GET", beyond, &[], b"").await;
-        assert_eq!((local.status().as_u16(), code(&local).as_str()), (503, "no_leader"));
+        assert_error(&local, 503, "no_leader");
         assert_eq!(alone.call_at("GET", "/readyz/local", &[], b"").await.status(), 200);
         let ready = alone.call_at("GET", "/readyz/cluster", &[], b"").await;
         assert_eq!(ready.status(), 503, "{:?}", ready.body());
@@ -211,12 +211,7 @@ fn a_shutdown_transfers_leadership_without_an_election() {
 /// Appends the sequence number as an idempotent producer.
 async fn produce(server: &Server, stream: &str, epoch: u32, seq: u32) -> Response<Bytes> {
     let (epoch, seq) = (epoch.to_string(), seq.to_string());
-    let headers = [
-        TEXT[0],
-        ("producer-id", "p"),
-        ("producer-epoch", &epoch),
-        ("producer-seq", &seq),
-    ];
+    let headers = producer("p", &epoch, &seq);
     server.call("POST", stream, &headers, seq.as_bytes()).await
 }
 
@@ -364,10 +359,7 @@ fn a_node_that_starts_without_a_quorum_reports_that_writes_are_unavailable() {
     within(async {
         let configs = configs(|_| {});
         let survivor = environment();
-        let mut servers = Vec::new();
-        for (config, environment) in configs.iter().zip([survivor.clone(), environment(), environment()]) {
-            servers.push(Server::start(config.clone(), environment).await);
-        }
+        let servers = start_all(&configs, &[survivor.clone(), environment(), environment()]).await;
         for server in &servers {
             until_status(server, "/readyz/serving", 200).await;
         }

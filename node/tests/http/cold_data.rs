@@ -1,12 +1,7 @@
 //! Cold data: lost and damaged objects, and a slow or unavailable store.
 
 use std::{
-    io,
-    ops::Range,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -16,81 +11,25 @@ use http::Response;
 use net::rt;
 use node::config::{ColdBackend, Config};
 use serde_json::Value;
-use storage::{cold::ColdStore, disk::Fut, error::ColdError, memory::MemoryColdStore};
-use tokio::sync::Notify;
+use storage::cold::ColdStore;
 
-use crate::server::{Server, TEXT, code, environment, single_node, within};
-
-/// A store that can become unavailable, or delay the next read.
-#[derive(Default)]
-struct UnreliableStore {
-    store: MemoryColdStore,
-    keeps_one: AtomicBool,
-    let_go: Notify,
-    is_away: AtomicBool,
-}
-
-impl UnreliableStore {
-    fn here(&self) -> Result<(), ColdError> {
-        if self.is_away.load(Ordering::SeqCst) {
-            return Err(ColdError::Io(io::Error::other("it is away")));
-        }
-        Ok(())
-    }
-}
-
-impl ColdStore for UnreliableStore {
-    fn put_if_absent(&self, key: &str, pieces: Vec<Bytes>) -> Fut<'_, Result<(), ColdError>> {
-        let key = key.to_owned();
-        Box::pin(async move {
-            self.here()?;
-            self.store.put_if_absent(&key, pieces).await
-        })
-    }
-
-    fn get_range(&self, key: &str, range: Range<u64>) -> Fut<'_, Result<Bytes, ColdError>> {
-        let key = key.to_owned();
-        Box::pin(async move {
-            self.here()?;
-            if self.keeps_one.swap(false, Ordering::SeqCst) {
-                self.let_go.notified().await;
-            }
-            self.store.get_range(&key, range).await
-        })
-    }
-
-    fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Fut<'_, Result<Vec<String>, ColdError>> {
-        let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
-        Box::pin(async move {
-            self.here()?;
-            self.store.list(&prefix, after.as_deref(), limit).await
-        })
-    }
-
-    fn delete(&self, key: &str) -> Fut<'_, Result<(), ColdError>> {
-        let key = key.to_owned();
-        Box::pin(async move {
-            self.here()?;
-            self.store.delete(&key).await
-        })
-    }
-}
+use crate::doubles::{FaultyStore, on};
+use crate::server::{Server, TEXT, assert_error, single_node, within};
 
 /// A node that soon moves all data to the returned store.
-async fn node_that_tiers_at_once(change: impl FnOnce(&mut Config)) -> (Server, Arc<UnreliableStore>) {
+async fn node_that_tiers_at_once(change: impl FnOnce(&mut Config)) -> (Server, Arc<FaultyStore>) {
     let mut config = single_node();
     config.cold.backend = ColdBackend::Local;
     config.cold.hot_age = Duration::from_millis(100);
     config.cold.every = Duration::from_millis(50);
     config.cache.tail = 0;
     change(&mut config);
-    let (store, mut environment) = (Arc::new(UnreliableStore::default()), environment());
-    environment.cold = Some(store.clone());
-    (Server::start(config, environment).await, store)
+    let store = Arc::default();
+    (Server::start(config, on(&store)).await, store)
 }
 
 /// Creates a stream, waits until its data has moved, and returns the name of the object.
-async fn create_tiered(server: &Server, store: &UnreliableStore, path: &str) -> String {
+async fn create_tiered(server: &Server, store: &FaultyStore, path: &str) -> String {
     server.create(path).await;
     server.append(path, b"old bytes").await;
     for _ in 0..200 {
@@ -112,14 +51,7 @@ async fn assert_unreadable(server: &Server, path: &str, of: &str, figure: &str) 
     for word in ["read_failed", "restore it from a copy", of] {
         assert!(body.contains(word), "{body}");
     }
-    assert!(counted(server, figure).await > 0, "{figure}");
-}
-
-async fn counted(server: &Server, figure: &str) -> u64 {
-    let metrics = server.call_at("GET", "/metrics", &[], b"").await;
-    let metrics = String::from_utf8_lossy(metrics.body()).into_owned();
-    let value = metrics.lines().find_map(|line| line.strip_prefix(figure));
-    value.and_then(|value| value.trim().parse().ok()).expect("the figure")
+    assert!(server.metric(figure).await > 0, "{figure}");
 }
 
 #[test]
@@ -129,7 +61,7 @@ fn a_lost_or_damaged_object_fails_reads_until_it_is_restored() {
         let key = create_tiered(&server, &store, "old").await;
         let whole = store.get_range(&key, 0..u64::MAX).await.expect("the object");
         store.delete(&key).await.expect("it goes");
-        assert_unreadable(&server, "old", &key, "holdfast_cold_missing_total ").await;
+        assert_unreadable(&server, "old", &key, "holdfast_cold_missing_total").await;
 
         let mut changed = whole.to_vec();
         *changed.last_mut().expect("bytes") ^= 1;
@@ -137,10 +69,9 @@ fn a_lost_or_damaged_object_fails_reads_until_it_is_restored() {
             .put_if_absent(&key, vec![changed.into()])
             .await
             .expect("it is put");
-        assert_unreadable(&server, "old", &key, "holdfast_cold_damaged_total ").await;
+        assert_unreadable(&server, "old", &key, "holdfast_cold_damaged_total").await;
 
-        store.delete(&key).await.expect("it goes");
-        store.put_if_absent(&key, vec![whole]).await.expect("it is put");
+        store.replace(&key, whole).await;
         assert_eq!(server.read("old").await, "old bytes");
         server.node.shutdown(Duration::ZERO).await;
     });
@@ -152,11 +83,11 @@ fn a_slow_object_read_is_hedged() {
         let (server, store) =
             node_that_tiers_at_once(|config| config.cold.hedge_after = Duration::from_millis(50)).await;
         create_tiered(&server, &store, "old").await;
-        store.keeps_one.store(true, Ordering::SeqCst);
+        store.delays_next_read.store(true, Ordering::SeqCst);
         assert_eq!(server.read("old").await, "old bytes");
-        assert!(!store.keeps_one.load(Ordering::SeqCst));
-        store.let_go.notify_one();
-        assert!(counted(&server, "holdfast_cold_hedges_total ").await > 0);
+        assert!(!store.delays_next_read.load(Ordering::SeqCst));
+        store.resume_read.notify_one();
+        assert!(server.metric("holdfast_cold_hedges_total").await > 0);
         server.node.shutdown(Duration::ZERO).await;
     });
 }
@@ -167,7 +98,7 @@ fn appends_continue_without_the_object_store_up_to_a_limit() {
         let small = |config: &mut Config| (config.cold.hot_group, config.cold.hot_max) = (64 << 10, 128 << 10);
         let (server, store) = node_that_tiers_at_once(small).await;
         create_tiered(&server, &store, "old").await;
-        store.is_away.store(true, Ordering::SeqCst);
+        store.unreachable.set("/", 0);
         let (body, mut stored) = ([b'x'; 16 << 10], 0);
         let refused = loop {
             let answer = server.call("POST", "old", &TEXT, &body).await;
@@ -177,17 +108,14 @@ fn appends_continue_without_the_object_store_up_to_a_limit() {
             }
             assert!(stored < 100, "there is no bound");
         };
-        assert_eq!(
-            (refused.status().as_u16(), code(&refused).as_str()),
-            (503, "backpressure")
-        );
+        assert_error(&refused, 503, "backpressure");
         assert!(refused.headers().contains_key("retry-after"));
         assert!(stored >= 7, "{stored}");
         // Data in the journal can still be read.
         let hot = server.call("GET", &format!("old?offset={:020}", 9), &[], b"").await;
         assert_eq!((hot.status().as_u16(), hot.body().len()), (200, stored * body.len()));
 
-        store.is_away.store(false, Ordering::SeqCst);
+        store.unreachable.clear();
         while server.call("POST", "old", &TEXT, &body).await.status() != 204 {
             rt::sleep(Duration::from_millis(50)).await;
         }
@@ -212,10 +140,10 @@ fn a_thousand_small_streams_share_a_few_objects() {
             .collect::<()>()
             .await;
         create_tiered(server, &store, "one-more").await;
-        let puts = counted(server, "holdfast_cold_puts_total ").await;
+        let puts = server.metric("holdfast_cold_puts_total").await;
         assert!((1..50).contains(&puts), "{puts} puts");
         rt::sleep(Duration::from_secs(2)).await;
-        assert_eq!(counted(server, "holdfast_cold_puts_total ").await, puts);
+        assert_eq!(server.metric("holdfast_cold_puts_total").await, puts);
         assert_eq!(server.read("small-777").await, "small-777");
         server.node.shutdown(Duration::ZERO).await;
     });
@@ -234,7 +162,7 @@ fn a_large_body_of_a_put_is_uploaded_before_the_log() {
         for status in [201, 200] {
             let answer = server.call("PUT", "large", &TEXT, &body).await;
             assert_eq!(answer.status(), status);
-            assert_eq!(counted(&server, "holdfast_cold_ahead_total ").await, 1);
+            assert_eq!(server.metric("holdfast_cold_ahead_total").await, 1);
             assert!(server.read("large").await == body);
         }
         let names = store.list("", None, 100).await.expect("the names");

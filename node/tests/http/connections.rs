@@ -20,8 +20,7 @@ fn statuses(received: &str) -> Vec<&str> {
 
 /// Sends a request, closes the sending side, and reads to the end.
 async fn send_and_close(server: &Server, request: &str) -> String {
-    let mut stream = server.connect().await;
-    stream.write_all(request.as_bytes()).await.expect("an open connection");
+    let mut stream = server.connect_and_send(request).await;
     stream.shutdown().await.expect("an open connection");
     read_until_silence(&mut stream, Duration::MAX).await
 }
@@ -50,9 +49,8 @@ fn a_slow_body_may_take_longer_than_the_stall_timeout() {
     let impatient = |config: &mut Config| config.http.stall_timeout = Duration::from_millis(400);
     with_config(impatient, async |server: &Server| {
         server.create("s").await;
-        let mut stream = server.connect().await;
         let head = format!("{POST}Connection: close\r\nTransfer-Encoding: chunked\r\n\r\n");
-        stream.write_all(head.as_bytes()).await.expect("an open connection");
+        let mut stream = server.connect_and_send(&head).await;
         for _ in 0..20 {
             rt::sleep(Duration::from_millis(100)).await;
             stream.write_all(b"5\r\nword \r\n").await.expect("an open connection");
@@ -110,9 +108,8 @@ fn a_body_truncated_by_a_half_close_stores_nothing() {
 fn a_half_closed_live_reader_gets_new_data() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let mut stream = server.connect().await;
         let ask = b"GET /v1/stream/s?offset=-1&live=sse HTTP/1.1\r\nHost: localhost\r\n\r\n";
-        stream.write_all(ask).await.expect("an open connection");
+        let mut stream = server.connect_and_send(ask).await;
         stream.shutdown().await.expect("an open connection");
         read_until(&mut stream, "event: control").await;
         // The heartbeats keep the connection open.
@@ -146,9 +143,8 @@ fn a_disconnected_live_reader_frees_its_slot() {
             let until = Instant::now() + SOON;
             // This takes the slot of the previous reader.
             let mut reader = loop {
-                let mut reader = server.connect().await;
                 let ask = format!("GET /v1/stream/s?offset=now&live={live} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-                reader.write_all(ask.as_bytes()).await.expect("an open connection");
+                let mut reader = server.connect_and_send(ask).await;
                 let mut first = [0; 12];
                 match rt::timeout(Duration::from_millis(300), reader.read_exact(&mut first)).await {
                     Ok(Ok(_)) if first.ends_with(b"503") => assert!(Instant::now() < until, "no slot for {live}"),
@@ -185,9 +181,8 @@ fn an_unread_body_does_not_affect_the_next_request() {
             ("POST /v1/stream/s HTTP/1.1\r\nContent-Encoding: br\r\n", "415"),
             ("TRACE /v1/stream/s HTTP/1.1\r\n", "405"),
         ] {
-            let mut stream = server.connect().await;
             let request = format!("{head}Host: localhost\r\nContent-Length: 4\r\n\r\n");
-            stream.write_all(request.as_bytes()).await.expect("an open connection");
+            let mut stream = server.connect_and_send(request).await;
             rt::sleep(Duration::from_millis(50)).await;
             let late = format!("late{append}");
             stream.write_all(late.as_bytes()).await.expect("an open connection");
@@ -226,15 +221,10 @@ fn an_early_answer_announces_that_the_connection_closes() {
 fn a_shutdown_refuses_an_unfinished_body_in_time() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let mut stream = server.connect().await;
         let head = format!("{POST}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n");
-        stream.write_all(head.as_bytes()).await.expect("an open connection");
+        let mut stream = server.connect_and_send(head).await;
         // Until the request has arrived.
-        let held = async || {
-            let page = server.call_at("GET", "/metrics", &[], b"").await;
-            String::from_utf8_lossy(page.body()).contains("\nholdfast_http_held_bytes 5\n")
-        };
-        while !held().await {
+        while server.metric("holdfast_http_held_bytes").await != 5 {
             rt::sleep(Duration::from_millis(10)).await;
         }
         let began = Instant::now();
@@ -277,15 +267,13 @@ fn only_http_1_1_requires_one_host_header() {
 fn probes_metrics_and_admin_requests_are_served_at_the_connection_limit() {
     let one = |config: &mut Config| config.http.max_connections = 1;
     with_config(one, async |server: &Server| {
-        let mut holder = server.connect().await;
         let create = "PUT /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\n\r\n";
-        holder.write_all(create.as_bytes()).await.expect("an open connection");
+        let mut holder = server.connect_and_send(create).await;
         read_until(&mut holder, "201").await;
         // Clients that never finish their request must not lock out the probes.
         let mut unfinished = Vec::new();
         for _ in 0..100 {
-            let mut stream = server.connect().await;
-            stream.write_all(b"GET /").await.expect("an open connection");
+            let stream = server.connect_and_send(b"GET /").await;
             unfinished.push(stream);
         }
         let mut metrics = String::new();

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::access::{WRITER, ask, jwt, with_rules};
 use crate::pages::fixture::{BINARY, JSON, timestamp, with_fixture};
-use crate::server::{Server, TEXT, code, header, parsed, with_config, with_server, within};
+use crate::server::{Server, TEXT, code, header, parsed, producer, with_config, with_server, within};
 
 /// The page, its data and the snapshot.
 async fn page(server: &Server, target: &str) -> (Page, Bytes, Bytes) {
@@ -64,12 +64,7 @@ async fn copy(server: &Server, from: &str, to: &str) {
 /// Appends one byte.
 async fn produce(server: &Server, path: &str, epoch: u64, seq: u64) -> u16 {
     let (epoch, seq) = (epoch.to_string(), seq.to_string());
-    let headers = [
-        TEXT[0],
-        ("producer-id", "p"),
-        ("producer-epoch", &epoch),
-        ("producer-seq", &seq),
-    ];
+    let headers = producer("p", &epoch, &seq);
     server.call("POST", path, &headers, b"x").await.status().as_u16()
 }
 

@@ -32,7 +32,7 @@ use storage::error::media_error;
 use self::directory::{Directory, Image};
 use crate::{
     recovery::{DATA, corrupt_data, use_bucket, write},
-    server::{Server, TEXT, positions, single_node},
+    server::{Server, TEXT, positions, producer, single_node},
     three_nodes::until_status,
 };
 
@@ -90,15 +90,6 @@ fn last_producer((first, bytes): &Content) -> String {
     (first + bytes.len()).to_string()
 }
 
-fn as_producer(id: &str) -> [(&str, &str); 4] {
-    [
-        TEXT[0],
-        ("producer-id", id),
-        ("producer-epoch", "0"),
-        ("producer-seq", "0"),
-    ]
-}
-
 fn at(offset: usize) -> String {
     format!("{offset:020}")
 }
@@ -123,9 +114,9 @@ async fn age(config: Config) -> Aged {
         let body: Vec<u8> = (0..len).map(|_| rng.random()).collect();
         let content = streams.entry(name.to_owned()).or_default();
         content.1.extend(&body);
-        let producer = last_producer(content);
+        let id = last_producer(content);
         let response = server
-            .call_at("POST", &format!("/shelf/{name}"), &as_producer(&producer), &body)
+            .call_at("POST", &format!("/shelf/{name}"), &producer(&id, "0", "0"), &body)
             .await;
         assert_eq!(response.status(), 200);
     };
@@ -417,8 +408,8 @@ async fn check_retries(aged: &Aged, node: &Node, case: &str) {
         let head = call(node, "HEAD", name, b"").await.unwrap();
         let tail = head.headers().get("stream-next-offset");
         if tail.is_some_and(|tail| positions(tail) != at(content.0 + content.1.len())) {
-            let producer = last_producer(content);
-            let repeated = call_with(node, "POST", name, &as_producer(&producer), b"again").await;
+            let id = last_producer(content);
+            let repeated = call_with(node, "POST", name, &producer(&id, "0", "0"), b"again").await;
             assert_eq!(repeated.unwrap().status(), 200, "{case}: {name}");
         }
     }

@@ -10,12 +10,15 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use net::rt;
 use node::keys::Key;
+use node::server::Environment;
 use storage::cold::{ColdStore, ObjectInfo};
 use storage::disk::{Disk, File, Fut};
 use storage::error::ColdError;
 use storage::index::{Batch, Index, Page, View};
 use storage::memory::{MemoryColdStore, MemoryDisk, MemoryIndex};
-use tokio::sync::{RwLock, RwLockWriteGuard, oneshot};
+use tokio::sync::{Notify, RwLock, RwLockWriteGuard, oneshot};
+
+use crate::server::environment;
 
 /// The least duration of a deletion.
 pub(crate) const DELETION: Duration = Duration::from_millis(40);
@@ -163,6 +166,9 @@ pub(crate) struct FaultyStore {
     pub(crate) unlistable: Marker,
     /// Whether another writer takes the key of the next backup file first.
     pub(crate) takes_backup_key: AtomicBool,
+    /// Whether the next read waits for `resume_read`.
+    pub(crate) delays_next_read: AtomicBool,
+    pub(crate) resume_read: Notify,
     in_flight: AtomicUsize,
     most_in_flight: AtomicUsize,
 }
@@ -186,9 +192,23 @@ impl FaultyStore {
         self.store.set_archived(key, is_archived);
     }
 
+    /// Gives an object other content.
+    pub(crate) async fn replace(&self, key: &str, bytes: Bytes) {
+        self.delete(key).await.unwrap();
+        self.put_if_absent(key, vec![bytes]).await.unwrap();
+    }
+
     /// The highest number of concurrent deletions so far.
     pub(crate) fn most_in_flight(&self) -> usize {
         self.most_in_flight.load(Ordering::SeqCst)
+    }
+}
+
+/// An empty node on this store.
+pub(crate) fn on(store: &Arc<FaultyStore>) -> Environment {
+    Environment {
+        cold: Some(store.clone()),
+        ..environment()
     }
 }
 
@@ -212,6 +232,9 @@ impl ColdStore for FaultyStore {
         let (checked, reading) = (self.unreachable.check(key.as_bytes()), self.store.get_range(key, range));
         Box::pin(async move {
             checked?;
+            if self.delays_next_read.swap(false, Ordering::SeqCst) {
+                self.resume_read.notified().await;
+            }
             drop(self.reads.read().await);
             reading.await
         })

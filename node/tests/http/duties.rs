@@ -6,15 +6,14 @@ use net::rt;
 use node::{
     admin_api::{ClusterReport, Duty},
     config::Config,
-    server::Environment,
 };
 use node_testkit::time::until;
 
 use crate::{
-    doubles::FaultyStore,
+    doubles::{FaultyStore, on},
     recovery::{use_bucket, write},
     server::{Server, environment, single_node, within},
-    three_nodes::{configs, end, until_status},
+    three_nodes::{configs, end, start_all, until_all_ready},
 };
 
 fn with_short_rounds(config: &mut Config) {
@@ -22,14 +21,6 @@ fn with_short_rounds(config: &mut Config) {
     config.cold.record_every = Duration::from_millis(500);
     config.cold.every = Duration::from_millis(500);
     config.cold.sweep_every = Duration::from_secs(2);
-}
-
-async fn start(config: Config, store: &Arc<FaultyStore>) -> Server {
-    let environment = Environment {
-        cold: Some(store.clone()),
-        ..environment()
-    };
-    Server::start(config, environment).await
 }
 
 async fn report(server: &Server) -> ClusterReport {
@@ -53,7 +44,7 @@ fn every_duty_of_an_idle_node_stays_on_time() {
         (config.cold.record_every, config.cold.every) = (Duration::from_secs(5), Duration::from_secs(5));
         config.cold.sweep_every = Duration::from_secs(20);
         let longest = Duty::ALL.map(|duty| duty.period(&config)).into_iter().max().unwrap();
-        let server = start(config, &Arc::default()).await;
+        let server = Server::start(config, on(&Arc::default())).await;
         write(&server).await;
         rt::sleep(longest + Duration::from_secs(5)).await;
         let report = report(&server).await;
@@ -70,7 +61,7 @@ fn a_backup_whose_uploads_fail_is_overdue_until_it_resumes() {
         let (mut config, store) = (single_node(), Arc::<FaultyStore>::default());
         with_short_rounds(&mut config);
         let period = Duty::Backup.period(&config);
-        let server = start(config, &store).await;
+        let server = Server::start(config, on(&store)).await;
         store.unreachable.set("/record/", 0);
         write(&server).await;
         rt::sleep(period + Duration::from_secs(3)).await;
@@ -79,8 +70,7 @@ fn a_backup_whose_uploads_fail_is_overdue_until_it_resumes() {
             problems.contains("the backup of group") && problems.contains("is overdue"),
             "{problems}"
         );
-        let metrics = server.call_at("GET", "/metrics", &[], b"").await;
-        let metrics = String::from_utf8_lossy(metrics.body());
+        let metrics = server.text_at("/metrics").await;
         let is_overdue = |line: &str| line.starts_with("holdfast_duty_overdue{duty=\"backup\"") && line.ends_with(" 1");
         assert!(metrics.lines().any(is_overdue), "{metrics}");
         store.unreachable.clear();
@@ -94,12 +84,10 @@ async fn three_with_denied_backups(denied: usize) -> Vec<Server> {
     let (first, mut servers, mut stores) = (FaultyStore::default(), Vec::new(), Vec::new());
     for config in configs(with_short_rounds) {
         let store = Arc::new(first.share());
-        servers.push(start(config, &store).await);
+        servers.push(Server::start(config, on(&store)).await);
         stores.push(store);
     }
-    for server in &servers {
-        until_status(server, "/readyz/cluster", 200).await;
-    }
+    until_all_ready(&servers).await;
     while servers.iter().any(|server| leads(server) == 0) {
         rt::sleep(Duration::from_secs(1)).await;
     }
@@ -136,13 +124,9 @@ fn a_leader_whose_backup_stalls_hands_over_unless_the_fault_is_shared() {
 #[test]
 fn the_status_says_why_a_member_is_unreachable() {
     within(async {
-        let (configs, mut servers) = (configs(|_| {}), Vec::new());
-        for config in &configs {
-            servers.push(Server::start(config.clone(), environment()).await);
-        }
-        for server in &servers {
-            until_status(server, "/readyz/cluster", 200).await;
-        }
+        let configs = configs(|_| {});
+        let mut servers = start_all(&configs, &[(); 3].map(|()| environment())).await;
+        until_all_ready(&servers).await;
         end(servers.split_off(2)).await;
         let until_reason = async |part: &str| {
             until(part, async || {

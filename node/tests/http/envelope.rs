@@ -8,7 +8,7 @@ use node::config::Config;
 use crate::{
     live::Events,
     pages::fixture::{BINARY, JSON, offset, with_fixture},
-    server::{code, header, parsed},
+    server::{assert_error, header, parsed},
 };
 
 #[test]
@@ -134,10 +134,7 @@ fn an_enveloped_response_is_a_representation_of_its_own() {
 
             fixture.create("bytes", BINARY).await;
             let response = server.call("GET", "chat/bytes?envelope=true", &[], b"").await;
-            assert_eq!(
-                (response.status().as_u16(), code(&response).as_str()),
-                (400, "bad_query")
-            );
+            assert_error(&response, 400, "bad_query");
         },
     );
 }

@@ -10,7 +10,7 @@ use node::{
 use node_testkit::time::{self, ManualClock};
 
 use crate::follow::client::Follower;
-use crate::server::{Server, TEXT, code, environment, header, with_environment};
+use crate::server::{Server, TEXT, assert_error, code, environment, header, with_environment};
 
 /// 2026-07-01T00:00:00Z.
 const BEGIN_MS: u64 = 1_782_864_000_000;
@@ -123,10 +123,7 @@ fn expires_at_is_never_renewed() {
         assert_eq!(server.call("PUT", "s", &until, b"a").await.status(), 201);
         assert_eq!(server.call("PUT", "s", &until, b"a").await.status(), 200);
         let otherwise = server.call("PUT", "s", &TTL, b"a").await;
-        assert_eq!(
-            (otherwise.status().as_u16(), code(&otherwise).as_str()),
-            (409, "stream_exists")
-        );
+        assert_error(&otherwise, 409, "stream_exists");
         clock.advance(9_999);
         let read = server.call("GET", "s", &[], b"").await;
         assert_eq!(read.status(), 200);
@@ -185,10 +182,7 @@ fn retention_by_age_and_size_removes_whole_appends() {
             rt::sleep(Duration::from_millis(50)).await;
         }
         let trimmed = server.call("GET", "aged?offset=00000000000000000000", &[], b"").await;
-        assert_eq!(
-            (trimmed.status().as_u16(), code(&trimmed).as_str()),
-            (410, "offset_trimmed")
-        );
+        assert_error(&trimmed, 410, "offset_trimmed");
         let earliest = header(trimmed.headers(), "stream-earliest-offset").to_owned();
         let rest = server.call("GET", &format!("aged?offset={earliest}"), &[], b"").await;
         assert_eq!(rest.body(), "[3]");
@@ -244,7 +238,7 @@ fn the_retention_of_a_bucket_is_the_default_of_its_streams() {
         let bad = server
             .call_at("PUT", "/another", &[("stream-retention-age", "0")], b"")
             .await;
-        assert_eq!((bad.status().as_u16(), code(&bad).as_str()), (400, "bad_retention"));
+        assert_error(&bad, 400, "bad_retention");
         assert_eq!(server.call_at("PUT", "/another", &[], b"").await.status(), 201);
         let none = server.call_at("HEAD", "/another", &[], b"").await;
         assert!(!none.headers().contains_key("stream-retention-bytes"));

@@ -13,17 +13,13 @@ use net::rt;
 use serde_json::{Value, json};
 
 use crate::{
-    server::{Server, TEXT, header, parsed, with_config, with_server, within},
+    server::{Server, TEXT, header, offset, parsed, with_config, with_server, within},
     three_nodes::{end, three},
 };
 use client::{Follower, rejection, until_released};
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 const CLOSE: [(&str, &str); 1] = [("stream-closed", "true")];
-
-fn offset(at: u64) -> String {
-    format!("{at:020}")
-}
 
 fn at(position: u64, token: &str) -> String {
     format!("{}~{token}", offset(position))

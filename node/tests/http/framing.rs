@@ -96,9 +96,8 @@ fn chunked_framing_takes_precedence_and_permits_no_request_smuggling() {
 fn expect_100_continue_is_answered() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let mut stream = server.connect().await;
         let head = format!("{HEAD}Content-Length: 5\r\nExpect: 100-continue\r\n\r\n");
-        stream.write_all(head.as_bytes()).await.unwrap();
+        let mut stream = server.connect_and_send(&head).await;
         let mut interim = [0; 25];
         rt::timeout(SOON, stream.read_exact(&mut interim))
             .await

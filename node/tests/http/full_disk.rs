@@ -7,7 +7,7 @@ use node::{replication::Leader, server::Environment};
 use node_testkit::time::until;
 use storage::{disk::Disk, memory::MemoryDisk};
 
-use crate::server::{Server, TEXT, code, environment, within};
+use crate::server::{Server, TEXT, assert_error, environment, within};
 use crate::three_nodes::{end, three_in, until_status};
 
 const DISK: u64 = 32 << 20;
@@ -72,7 +72,7 @@ fn a_full_node_transfers_leadership_and_is_not_ready_until_it_has_caught_up() {
         }
         until_status(full, "/readyz/serving", 503).await;
         let read = full.call("GET", "a", &[], b"").await;
-        assert_eq!((read.status().as_u16(), code(&read).as_str()), (503, "no_leader"));
+        assert_error(&read, 503, "no_leader");
         for server in &servers {
             let health = server.node.cluster_health().await;
             let problem = format!("node {} has a full disk", index + 1);
@@ -80,9 +80,7 @@ fn a_full_node_transfers_leadership_and_is_not_ready_until_it_has_caught_up() {
             assert_eq!((health.writes_available, health.tolerated_failures), (true, 0));
         }
         // It learns from heartbeats that it is behind.
-        while !String::from_utf8_lossy(full.call_at("GET", "/readyz/serving", &[], b"").await.body())
-            .contains("far behind")
-        {
+        while !full.text_at("/readyz/serving").await.contains("far behind") {
             rt::sleep(Duration::from_millis(50)).await;
         }
         let ready = full.call_at("GET", "/readyz/cluster", &[], b"").await;

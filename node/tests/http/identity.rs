@@ -7,15 +7,11 @@ use serde_json::{Value, json};
 
 use crate::{
     live::{Event, Events},
-    server::{Server, TEXT, code, header, positions, with_config, with_server, within},
+    server::{Server, TEXT, code, header, offset, positions, with_config, with_server, within},
     three_nodes::{end, three},
 };
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
-
-fn offset(at: u64) -> String {
-    format!("{at:020}")
-}
 
 fn of(response: &Response<Bytes>, name: &str) -> String {
     header(response.headers(), name).to_owned()

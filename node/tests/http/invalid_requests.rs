@@ -5,7 +5,7 @@ use std::time::Duration;
 use net::rt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::server::{Server, TEXT, code, read_until_silence, with_config, with_server};
+use crate::server::{Server, TEXT, assert_error, code, producer, read_until_silence, with_config, with_server};
 
 /// Longer than an answer takes on a busy machine.
 const SOON: Duration = Duration::from_secs(3);
@@ -111,8 +111,7 @@ fn a_truncated_body_stores_nothing() {
             format!("{head}Transfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n"),
             format!("{head}Transfer-Encoding: chunked\r\n\r\n5\r\nhel"),
         ] {
-            let mut stream = server.connect().await;
-            stream.write_all(cut.as_bytes()).await.unwrap();
+            let mut stream = server.connect_and_send(&cut).await;
             stream.shutdown().await.unwrap();
             let received = read_until_silence(&mut stream, SOON).await;
             assert!([400, 0].contains(&status(&received)), "{cut}: {received}");
@@ -164,9 +163,8 @@ fn endless_chunks_are_refused_at_the_limit() {
         |config| config.http.max_body = 100 << 10,
         async |server: &Server| {
             server.create("s").await;
-            let mut stream = server.connect().await;
             let head = "POST /v1/stream/s HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n";
-            stream.write_all(head.as_bytes()).await.unwrap();
+            let mut stream = server.connect_and_send(head).await;
             let chunk = format!("1000\r\n{}\r\n", "x".repeat(0x1000));
             let mut sent = 0;
             // Sends until the node stops accepting.
@@ -192,10 +190,7 @@ fn a_body_over_the_limit_is_413() {
         async |server: &Server| {
             server.create("s").await;
             let answer = server.call("POST", "s", &TEXT, &vec![b'x'; 2 << 20]).await;
-            assert_eq!(
-                (answer.status().as_u16(), code(&answer).as_str()),
-                (413, "body_too_large")
-            );
+            assert_error(&answer, 413, "body_too_large");
             assert_eq!(
                 server.call("PUT", "new", &TEXT, &vec![b'x'; 2 << 20]).await.status(),
                 413
@@ -228,10 +223,7 @@ fn unfinished_bodies_of_all_connections_share_a_limit() {
             }
             rt::sleep(Duration::from_millis(200)).await;
             let refused = server.call("POST", "s", &TEXT, &vec![b'y'; 300_000]).await;
-            assert_eq!(
-                (refused.status().as_u16(), code(&refused).as_str()),
-                (503, "backpressure")
-            );
+            assert_error(&refused, 503, "backpressure");
             assert!(refused.headers().contains_key("retry-after"));
             // Small bodies still fit.
             server.append("s", b"small").await;
@@ -249,18 +241,8 @@ fn invalid_names_offsets_and_producer_headers_are_400() {
     with_server(async |server: &Server| {
         server.create("s").await;
         let long = "x".repeat(10_000);
-        let huge_id = [
-            TEXT[0],
-            ("producer-id", long.as_str()),
-            ("producer-epoch", "0"),
-            ("producer-seq", "0"),
-        ];
-        let big = [
-            TEXT[0],
-            ("producer-id", "p"),
-            ("producer-epoch", "9007199254740992"),
-            ("producer-seq", "0"),
-        ];
+        let huge_id = producer(&long, "0", "0");
+        let big = producer("p", "9007199254740992", "0");
         let half = [TEXT[0], ("producer-id", "p"), ("producer-epoch", "0")];
         for headers in [
             &huge_id[..],
@@ -297,10 +279,7 @@ fn invalid_names_offsets_and_producer_headers_are_400() {
         let beyond = server
             .call("GET", "s?offset=9999999999999999_9999999999999999", &[], b"")
             .await;
-        assert_eq!(
-            (beyond.status().as_u16(), code(&beyond).as_str()),
-            (400, "offset_beyond_tail")
-        );
+        assert_error(&beyond, 400, "offset_beyond_tail");
         assert_unchanged(server, "s", "").await;
     });
 }
@@ -330,17 +309,11 @@ fn an_unknown_method_is_405_with_the_allowed_ones() {
     with_server(async |server: &Server| {
         for (path, allowed) in [("/v1/stream/s", "PUT"), ("/healthz", "GET")] {
             let answer = server.call_at("TRACE", path, &[], b"").await;
-            assert_eq!(
-                (answer.status().as_u16(), code(&answer).as_str()),
-                (405, "method_not_allowed")
-            );
+            assert_error(&answer, 405, "method_not_allowed");
             assert!(answer.headers()["allow"].to_str().unwrap().contains(allowed));
         }
         let nowhere = server.call_at("GET", "/v1/x", &[], b"").await;
-        assert_eq!(
-            (nowhere.status().as_u16(), code(&nowhere).as_str()),
-            (404, "route_not_found")
-        );
+        assert_error(&nowhere, 404, "route_not_found");
     });
 }
 

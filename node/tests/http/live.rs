@@ -13,7 +13,7 @@ use node::config::Config;
 use serde_json::Value;
 
 use crate::{
-    server::{Server, TEXT, code, header, positions, with_config, with_server, within},
+    server::{Server, TEXT, assert_error, header, offset, positions, with_config, with_server, within},
     three_nodes::{end, three},
 };
 
@@ -139,10 +139,6 @@ fn parse_event<'a>(event: &'a str) -> (String, Event) {
         other => panic!("{other}"),
     };
     (id.to_owned(), received)
-}
-
-fn offset(at: u64) -> String {
-    format!("{at:020}")
 }
 
 fn long_poll(at: u64) -> String {
@@ -271,10 +267,7 @@ fn live_readers_of_a_deleted_stream_never_see_the_next_one() {
                     }
                 };
                 let (answer, ()) = join(server.call("GET", &path, &[], b""), deleting).await;
-                assert_eq!(
-                    (answer.status().as_u16(), code(&answer).as_str()),
-                    (404, "stream_not_found")
-                );
+                assert_error(&answer, 404, "stream_not_found");
                 assert_eq!(events.next().await, Event::End);
             }
         },
@@ -455,10 +448,7 @@ fn a_hundred_live_readers_get_everything_once_and_leave_nothing_behind() {
                     readers.push(events);
                 }
                 let refused = server.call("GET", "s?offset=now&live=sse", &[], b"").await;
-                assert_eq!(
-                    (refused.status().as_u16(), code(&refused).as_str()),
-                    (503, "backpressure")
-                );
+                assert_error(&refused, 503, "backpressure");
                 for number in 0..20 {
                     server.append("s", format!("{round} {number}.").as_bytes()).await;
                 }

@@ -12,18 +12,9 @@ use net::{
 };
 use node::config::CacheScope;
 
-use crate::server::{Server, TEXT, code, header, with_config, with_server};
+use crate::server::{Server, TEXT, assert_error, code, header, producer, with_config, with_server};
 
 const CLOSED: (&str, &str) = ("stream-closed", "true");
-
-fn producer<'a>(epoch: &'a str, seq: &'a str) -> [(&'a str, &'a str); 4] {
-    [
-        TEXT[0],
-        ("producer-id", "p"),
-        ("producer-epoch", epoch),
-        ("producer-seq", seq),
-    ]
-}
 
 #[test]
 fn location_uses_the_host_and_scheme_of_the_client() {
@@ -75,10 +66,7 @@ fn a_stream_is_created_appended_to_read_and_deleted() {
 
         assert_eq!(server.call("DELETE", "a/b", &[], b"").await.status(), 204);
         let gone = server.call("GET", "a/b", &[], b"").await;
-        assert_eq!(
-            (gone.status().as_u16(), code(&gone).as_str()),
-            (404, "stream_not_found")
-        );
+        assert_error(&gone, 404, "stream_not_found");
         assert_eq!(server.call("DELETE", "a/b", &[], b"").await.status(), 404);
         assert_eq!(server.call("HEAD", "a/b", &[], b"").await.status(), 404);
     });
@@ -102,7 +90,7 @@ fn a_producer_is_idempotent_and_fenced() {
             ("1", "0", 403, "producer_fenced", ("producer-epoch", "2")),
         ];
         for (epoch, seq, status, expected, (name, value)) in table {
-            let answer = server.call("POST", "s", &producer(epoch, seq), b"x").await;
+            let answer = server.call("POST", "s", &producer("p", epoch, seq), b"x").await;
             assert_eq!(answer.status(), status, "{epoch}.{seq}: {:?}", answer.body());
             if !expected.is_empty() {
                 assert_eq!(code(&answer), expected);
@@ -119,7 +107,7 @@ fn a_producer_is_idempotent_and_fenced() {
 #[test]
 fn a_put_accepts_producer_headers_for_its_body() {
     with_server(async |server: &Server| {
-        let put = |seq| [&producer("3", seq)[..], &[("stream-seq", "b")]].concat();
+        let put = |seq| [&producer("p", "3", seq)[..], &[("stream-seq", "b")]].concat();
         let table = [
             // method, headers, body, status, code, Producer-Seq
             ("PUT", put("1"), "one", 409, "producer_seq_conflict", None),
@@ -128,7 +116,7 @@ fn a_put_accepts_producer_headers_for_its_body() {
             ("PUT", put("0"), "one", 200, "", Some("0")),
             ("POST", put("0"), "one", 204, "", Some("0")),
             ("POST", put("1"), "two", 409, "stream_seq_conflict", None),
-            ("POST", producer("3", "1").to_vec(), "two", 200, "", Some("1")),
+            ("POST", producer("p", "3", "1").to_vec(), "two", 200, "", Some("1")),
             ("PUT", put("0"), "one", 200, "", Some("1")),
             ("PUT", vec![TEXT[0]], "other", 200, "", None),
         ];
@@ -150,23 +138,29 @@ fn a_put_accepts_producer_headers_for_its_body() {
 
         // Without a body, the first append is still to come.
         assert_eq!(
-            server.call("PUT", "empty", &producer("0", "0"), b"").await.status(),
+            server
+                .call("PUT", "empty", &producer("p", "0", "0"), b"")
+                .await
+                .status(),
             201
         );
         assert_eq!(
-            server.call("POST", "empty", &producer("0", "0"), b"one").await.status(),
+            server
+                .call("POST", "empty", &producer("p", "0", "0"), b"one")
+                .await
+                .status(),
             200
         );
         assert_eq!(server.read("empty").await, "one");
 
-        let json = [&[("content-type", "application/json")], &producer("0", "0")[1..]].concat();
+        let json = [&[("content-type", "application/json")], &producer("p", "0", "0")[1..]].concat();
         assert_eq!(server.call("PUT", "json", &json, b"[]").await.status(), 201);
         assert_eq!(server.call("POST", "json", &json, b"[1]").await.status(), 200);
         assert_eq!(server.call("PUT", "json2", &json, b"[1,2]").await.status(), 201);
         assert_eq!(server.call("POST", "json2", &json, b"[1,2]").await.status(), 204);
         assert_eq!(server.read("json2").await, "[1,2]");
 
-        let closing = [&producer("0", "0")[..], &[CLOSED]].concat();
+        let closing = [&producer("p", "0", "0")[..], &[CLOSED]].concat();
         assert_eq!(server.call("PUT", "all", &closing, b"all").await.status(), 201);
         assert_eq!(server.call("PUT", "all", &closing, b"all").await.status(), 200);
         assert_eq!(server.call("POST", "all", &closing, b"all").await.status(), 204);
@@ -226,10 +220,7 @@ fn a_closed_stream_stays_closed() {
         let refused = server
             .call("POST", "s", &[("content-type", "application/json")], b"no json")
             .await;
-        assert_eq!(
-            (refused.status().as_u16(), code(&refused).as_str()),
-            (409, "stream_closed")
-        );
+        assert_error(&refused, 409, "stream_closed");
         assert_eq!(header(refused.headers(), "stream-closed"), "true");
         assert_eq!(header(refused.headers(), "stream-next-offset"), "00000000000000000004");
 
@@ -281,10 +272,7 @@ fn an_append_is_checked_in_the_documented_order() {
             );
         }
         let untyped = server.call("POST", "text", &[], b"x").await;
-        assert_eq!(
-            (untyped.status().as_u16(), code(&untyped).as_str()),
-            (400, "missing_content_type")
-        );
+        assert_error(&untyped, 400, "missing_content_type");
         assert_eq!(server.read("text").await, "");
     });
 }
@@ -316,10 +304,7 @@ fn an_etag_matches_until_the_stream_changes() {
         let matching = [TEXT[0], ("if-match", &etag)];
         assert_eq!(server.call("POST", "s", &matching, b"two").await.status(), 204);
         let stale = server.call("POST", "s", &matching, b"three").await;
-        assert_eq!(
-            (stale.status().as_u16(), code(&stale).as_str()),
-            (412, "precondition_failed")
-        );
+        assert_error(&stale, 412, "precondition_failed");
         assert_eq!(
             server.call("GET", "s", &[("if-none-match", &etag)], b"").await.status(),
             200
@@ -415,7 +400,7 @@ fn json_messages_are_read_as_one_array() {
         let rest = server.call("GET", &format!("s?offset={offset}"), &[], b"").await;
         assert_eq!(rest.body(), r#"["x, y",[3]]"#);
         let inside = server.call("GET", "s?offset=00000000000000000003", &[], b"").await;
-        assert_eq!((inside.status().as_u16(), code(&inside).as_str()), (400, "bad_offset"));
+        assert_error(&inside, 400, "bad_offset");
     });
 }
 
@@ -506,14 +491,7 @@ fn cors_exposes_all_headers_of_all_answers() {
         "transfer-encoding",
     ];
     with_origin(async |server: &Server| {
-        let producing = |seq: &'static str| {
-            [
-                ("content-type", "text/plain"),
-                ("producer-id", "p"),
-                ("producer-epoch", "1"),
-                ("producer-seq", seq),
-            ]
-        };
+        let producing = |seq: &'static str| producer("p", "1", seq);
         let with = |more: &[(&'static str, &'static str)]| [&TEXT[..], more].concat();
         let ttl = with(&[("stream-ttl", "600"), ("stream-retention-age", "600")]);
         let until = with(&[

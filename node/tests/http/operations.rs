@@ -6,20 +6,18 @@ use bytes::Bytes;
 use net::rt::Instant;
 use node::{
     admin_api::AdminRequest,
-    config::Config,
     ids::{GroupId, NodeId},
     objects::MARK_PREFIX,
-    server::Environment,
     stream::{Append, Command, Op, Outcome, StreamName},
 };
 use node_testkit::time::until;
 
 use crate::{
-    doubles::FaultyStore,
+    doubles::{FaultyStore, on},
     ports::free_port,
     recovery::use_bucket,
     server::{Server, code, environment, single_node, with_server, within},
-    three_nodes::{configs, end, until_status},
+    three_nodes::{configs, end, start_all, until_status},
 };
 
 const TRANSFER: AdminRequest = AdminRequest::Transfer {
@@ -71,24 +69,11 @@ fn a_replacement_without_the_version_the_settings_or_the_object_store_of_the_clu
     within(async {
         let (store, unreachable) = (Arc::new(FaultyStore::default()), Arc::new(FaultyStore::default()));
         unreachable.unreachable.set(MARK_PREFIX, 0);
-        let start = async |config: &Config, store: &Arc<FaultyStore>| {
-            Server::start(
-                config.clone(),
-                Environment {
-                    cold: Some(store.clone()),
-                    ..environment()
-                },
-            )
-            .await
-        };
         let configs = configs(|config| {
             use_bucket(config);
             config.http.request_deadline = Duration::from_secs(1);
         });
-        let mut servers = Vec::new();
-        for config in &configs {
-            servers.push(start(config, &store).await);
-        }
+        let mut servers = start_all(&configs, &[(); 3].map(|()| on(&store))).await;
         until_status(&servers[2], "/readyz/cluster", 200).await;
         end(servers.split_off(2)).await;
 
@@ -102,7 +87,7 @@ fn a_replacement_without_the_version_the_settings_or_the_object_store_of_the_clu
             (&configs[2], &unreachable, "cannot verify the object store of node 3"),
         ];
         for (config, store, expected) in table {
-            let replacement = start(config, store).await;
+            let replacement = Server::start(config.clone(), on(store)).await;
             // Until the members have met it, there are other reasons.
             until(expected, async || {
                 let result = servers[0].node.order(AdminRequest::Replace { node: NodeId(3) }).await;

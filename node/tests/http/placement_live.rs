@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::{
     follow::client::{Follower, until_released},
     live::{Event, Events},
-    server::{Server, TEXT, header, within},
+    server::{Server, TEXT, header, producer, within},
 };
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
@@ -227,15 +227,10 @@ async fn deliver(writer: &Server, readers: &mut [(Events, Follower)], group: Gro
     let text = format!("<{round}>");
     let created = stream_in(group, &format!("moving/{round}-"));
     let sequence = round.to_string();
-    let producer = [
-        ("producer-id", "p"),
-        ("producer-epoch", "0"),
-        ("producer-seq", sequence.as_str()),
-        TEXT[0],
-    ];
+    let produced = producer("p", "0", &sequence);
     // Both are idempotent, and may meet a change of the leader.
     for (method, path, headers) in [
-        ("POST", "moving/s", &producer[..]),
+        ("POST", "moving/s", &produced[..]),
         ("PUT", created.as_str(), &TEXT[..]),
     ] {
         until("the write succeeds", async || {

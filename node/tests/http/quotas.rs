@@ -4,13 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use net::rt;
-use node::{
-    access::{NewToken, Right},
-    config::Config,
-    server::Environment,
-};
+use node::{access::Right, config::Config, server::Environment};
 
-use crate::access::{WRITER, ask, jwt, ruled, with_rules, with_rules_in};
+use crate::access::{WRITER, ask, entry, jwt, ruled, use_rules, with_rules, with_rules_in};
 use crate::doubles::FaultyIndex;
 use crate::server::{Server, TEXT, within};
 use crate::three_nodes::{end, three_in};
@@ -59,25 +55,19 @@ fn a_json_web_token_has_limits_for_the_streams_that_it_may_write() {
 
 #[test]
 fn a_token_has_limits_for_the_streams_that_it_names() {
-    let tenant = NewToken {
-        name: "tenant",
-        token: "of the tenant",
-        rights: &[Right::Create, Right::Append],
-        on: &["chat/a-*".to_owned()],
-        expires_ms: None,
-    };
+    let tenant = entry("tenant", &[Right::Create, Right::Append], &["chat/a-*"], None);
     with_rules(
-        &(tenant.to_toml() + "streams = 2\nstored = \"10B\"\n"),
+        &(tenant + "streams = 2\nstored = \"10B\"\n"),
         async |server: &Server| {
             steps(
                 server,
                 &[
                     (WRITER, "PUT", "b-1", b"belongs to another", 201),
-                    (tenant.token, "PUT", "a-1", b"", 201),
+                    ("tenant", "PUT", "a-1", b"", 201),
                     // Asking again creates nothing.
-                    (tenant.token, "PUT", "a-1", b"", 200),
-                    (tenant.token, "PUT", "a-2", b"", 201),
-                    (tenant.token, "PUT", "a-3", b"", 429),
+                    ("tenant", "PUT", "a-1", b"", 200),
+                    ("tenant", "PUT", "a-2", b"", 201),
+                    ("tenant", "PUT", "a-3", b"", 429),
                 ],
             )
             .await;
@@ -86,9 +76,9 @@ fn a_token_has_limits_for_the_streams_that_it_names() {
             steps(
                 server,
                 &[
-                    (tenant.token, "PUT", "a-3", b"", 429),
-                    (tenant.token, "POST", "a-1", b"0123456789", 204),
-                    (tenant.token, "POST", "a-2", b"x", 429),
+                    ("tenant", "PUT", "a-3", b"", 429),
+                    ("tenant", "POST", "a-1", b"0123456789", 204),
+                    ("tenant", "POST", "a-2", b"x", 429),
                     (WRITER, "POST", "a-2", b"x", 204),
                 ],
             )
@@ -186,20 +176,13 @@ async fn flood(servers: &[Server], token: &str, method: &str, path: impl Fn(usiz
 
 #[test]
 fn all_nodes_together_keep_to_streams_and_stored_bytes_within_a_tenth() {
-    let tenant = NewToken {
-        name: "tenant",
-        token: "of the tenant",
-        rights: &[Right::Create, Right::Append],
-        on: &["chat/tenant-*".to_owned()],
-        expires_ms: None,
-    };
-    let tables = [&tenant.to_toml(), "[jwt]\n", "[[bucket]]\nname = \"few\"\n"];
+    let tenant = entry("tenant", &[Right::Create, Right::Append], &["chat/tenant-*"], None);
+    let tables = [tenant.as_str(), "[jwt]\n", "[[bucket]]\nname = \"few\"\n"];
     let rules = tables.map(|table| format!("{table}streams = 60\nstored = \"10000B\"\n"));
     let ann = jwt("ann", "create:chat/ann-* append:chat/ann-*");
     within(async {
-        let with_file = |config: &mut Config| config.access.rules = Some("access.toml".to_owned());
-        let servers = three_in(|| ruled(&rules.concat()), with_file).await;
-        for (token, prefix) in [(tenant.token, "chat/tenant-"), (&ann, "chat/ann-"), (WRITER, "few/")] {
+        let servers = three_in(|| ruled(&rules.concat()), use_rules).await;
+        for (token, prefix) in [("tenant", "chat/tenant-"), (&ann, "chat/ann-"), (WRITER, "few/")] {
             let log = format!("/v1/stream/{prefix}log");
             assert_eq!(ask(&servers[0], token, "PUT", &log, b"").await.0, 201);
             let new = |client, request| format!("/v1/stream/{prefix}{client}-{request}");

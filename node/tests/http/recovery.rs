@@ -30,9 +30,9 @@ use node_testkit::time::until;
 use storage::{cold::ColdStore, disk::Disk, index::Batch, memory::MemoryDisk};
 
 use crate::{
-    doubles::{FOREIGN, FaultyIndex, FaultyStore},
+    doubles::{FOREIGN, FaultyIndex, FaultyStore, on},
     server::{Server, TEXT, environment, single_node, with_environment, within},
-    three_nodes::{configs, end, until_status},
+    three_nodes::{configs, end, start_all, until_all_ready, until_status},
 };
 
 pub(crate) const DATA: &[u8] = b"acknowledged data";
@@ -143,7 +143,7 @@ async fn exit_reason(server: &Server) -> String {
     reason
 }
 
-fn scratch() -> Scratch {
+pub(crate) fn scratch() -> Scratch {
     let Environment { disk, index, clock, .. } = environment();
     Scratch { disk, index, clock }
 }
@@ -160,10 +160,7 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
             },
             environment(),
         ];
-        let mut servers = Vec::new();
-        for (config, node) in configs.iter().zip(&nodes) {
-            servers.push(Server::start(config.clone(), node.clone()).await);
-        }
+        let mut servers = start_all(&configs, &nodes).await;
         write(&servers[0]).await;
         for server in &servers {
             until_status(server, "/readyz/cluster", 200).await;
@@ -215,10 +212,7 @@ fn a_recovery_from_unsuitable_directories_is_rejected_and_changes_no_identity() 
 fn a_member_with_a_corrupt_entry_is_rebuilt_only_on_request() {
     within(async {
         let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
-        let mut servers = Vec::new();
-        for (config, node) in configs.iter().zip(&nodes) {
-            servers.push(Server::start(config.clone(), node.clone()).await);
-        }
+        let servers = start_all(&configs, &nodes).await;
         write(&servers[0]).await;
         until_status(&servers[0], "/v1/stream/a", 200).await;
         end(servers).await;
@@ -237,10 +231,7 @@ fn a_member_with_a_corrupt_entry_is_rebuilt_only_on_request() {
 fn a_damaged_member_fences_its_cluster_only_on_request() {
     within(async {
         let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
-        let mut servers = Vec::new();
-        for (config, node) in configs.iter().zip(&nodes) {
-            servers.push(Server::start(config.clone(), node.clone()).await);
-        }
+        let servers = start_all(&configs, &nodes).await;
         write(&servers[0]).await;
         for server in &servers {
             until_status(server, "/v1/stream/a", 200).await;
@@ -275,13 +266,8 @@ fn a_damaged_member_fences_its_cluster_only_on_request() {
 fn a_recovery_keeps_a_revocation_that_only_the_file_of_another_directory_has() {
     within(async {
         let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
-        let mut servers = Vec::new();
-        for (config, node) in configs.iter().zip(&nodes) {
-            servers.push(Server::start(config.clone(), node.clone()).await);
-        }
-        for server in &servers {
-            until_status(server, "/readyz/cluster", 200).await;
-        }
+        let servers = start_all(&configs, &nodes).await;
+        until_all_ready(&servers).await;
         let revoked = BTreeSet::from([node::access::Digest::of("leaked")]);
         servers[1]
             .node
@@ -303,10 +289,7 @@ fn a_recovery_keeps_a_revocation_that_only_the_file_of_another_directory_has() {
 fn a_recovery_keeps_a_record_that_only_the_survivor_has_intact() {
     within(async {
         let (configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
-        let mut servers = Vec::new();
-        for (config, node) in configs.iter().zip(&nodes) {
-            servers.push(Server::start(config.clone(), node.clone()).await);
-        }
+        let mut servers = start_all(&configs, &nodes).await;
         write(&servers[0]).await;
         for server in &servers {
             until_status(server, "/readyz/cluster", 200).await;
@@ -373,10 +356,7 @@ fn a_backup_is_used_only_if_it_is_complete_and_of_the_same_generation() {
     within(async {
         let (store, mut config) = (Arc::new(FaultyStore::default()), single_node());
         use_bucket(&mut config);
-        let [lost, restored, incomplete] = [(); 3].map(|()| Environment {
-            cold: Some(store.clone()),
-            ..environment()
-        });
+        let [lost, restored, incomplete] = [(); 3].map(|()| on(&store));
         let restore = async |node: &Environment| {
             Box::pin(restore::prepare(
                 &config,
@@ -456,11 +436,7 @@ fn a_recovery_warns_if_the_survivor_would_shorten_the_restorable_period() {
 fn a_backup_file_whose_key_is_taken_is_written_again() {
     let store = Arc::new(FaultyStore::default());
     store.takes_backup_key.store(true, Ordering::SeqCst);
-    let environment = Environment {
-        cold: Some(store.clone()),
-        ..environment()
-    };
-    with_environment(environment, use_bucket, async |server| {
+    with_environment(on(&store), use_bucket, async |server| {
         write(server).await;
         until_backed_up(server, &store, 0).await;
         assert!(!store.takes_backup_key.load(Ordering::SeqCst));
@@ -471,19 +447,13 @@ fn a_backup_file_whose_key_is_taken_is_written_again() {
 fn a_backup_is_verified_in_an_empty_directory() {
     let (store, mut config) = (Arc::new(FaultyStore::default()), single_node());
     use_bucket(&mut config);
-    let node = Environment {
-        cold: Some(store.clone()),
-        ..environment()
-    };
-    with_environment(node, use_bucket, async |server| {
+    with_environment(on(&store), use_bucket, async |server| {
         write(server).await;
         until_backed_up(server, &store, 0).await;
     });
-    let Environment { disk, index, clock, .. } = environment();
-    let scratch = Scratch { disk, index, clock };
     let verified = within(Box::pin(restore::verify(
         &config,
-        scratch,
+        scratch(),
         store,
         restore::Target::default(),
         true,

@@ -5,8 +5,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use net::rt;
 use node::{
-    access::{Digest, NewToken, Right},
-    config::Config,
+    access::{Digest, Right},
     stream::{StreamName, group_of},
 };
 use node_testkit::cluster::{GROUPS, TestCluster, admin, stream_in};
@@ -14,27 +13,11 @@ use node_testkit::time::until;
 use serde_json::{Value, json};
 
 use crate::{
-    access::{OPERATOR, READER, WRITER, ask, ruled, rules, with_rules},
+    access::{OPERATOR, READER, WRITER, ask, entry, ruled, rules, use_rules, with_rules},
     server::{Server, within},
 };
 
 const STREAM: &str = "/v1/stream/chat/a";
-
-fn has_rules(config: &mut Config) {
-    config.access.rules = Some("access.toml".to_owned());
-}
-
-/// The entry of a token whose text is its name.
-fn entry(name: &str, right: Right, expires_ms: Option<u64>) -> String {
-    NewToken {
-        name,
-        token: name,
-        rights: &[right],
-        on: &[],
-        expires_ms,
-    }
-    .to_toml()
-}
 
 async fn revoke(server: &Server, name: &str) -> (u16, Value) {
     admin(server, "POST", "revoke-token", &json!({ "name": name })).await
@@ -43,7 +26,7 @@ async fn revoke(server: &Server, name: &str) -> (u16, Value) {
 #[test]
 fn a_revocation_ends_live_reads_and_reaches_nodes_that_were_down_or_join() {
     within(async {
-        let mut cluster = TestCluster::start_in(3, || ruled(""), has_rules).await;
+        let mut cluster = TestCluster::start_in(3, || ruled(""), use_rules).await;
         assert_eq!(ask(cluster.node(1), WRITER, "PUT", STREAM, b"").await.0, 201);
         cluster.stop(3).await;
         let live = format!("{STREAM}?offset=now&live=long-poll");
@@ -73,7 +56,7 @@ fn a_revocation_ends_live_reads_and_reaches_nodes_that_were_down_or_join() {
 #[test]
 fn a_node_learns_revocations_from_its_peers_while_their_group_has_no_quorum() {
     within(async {
-        let mut cluster = TestCluster::start_in(5, || ruled(""), has_rules).await;
+        let mut cluster = TestCluster::start_in(5, || ruled(""), use_rules).await;
         let group = group_of(&StreamName::revocations(), GROUPS);
         let (late, voters) = (cluster.outsider(group).await, cluster.voters(group).await);
         let lost: Vec<u64> = voters.into_iter().take(2).collect();
@@ -95,7 +78,7 @@ fn a_node_learns_revocations_from_its_peers_while_their_group_has_no_quorum() {
 
 #[test]
 fn two_admins_cannot_revoke_each_other() {
-    let more = entry("second", Right::Operate, None) + &entry("expired", Right::Operate, Some(1));
+    let more = entry("second", &[Right::Operate], &[], None) + &entry("expired", &[Right::Operate], &[], Some(1));
     with_rules(&more, async |server: &Server| {
         let path = "/cluster/revoke-token";
         let (one, other) = join(
@@ -126,14 +109,14 @@ fn an_invalid_revocation_changes_nothing() {
 #[test]
 fn the_status_reports_a_rule_file_that_differs_and_its_expiring_token() {
     within(async {
-        let cluster = TestCluster::start_in(3, || ruled(""), has_rules).await;
+        let cluster = TestCluster::start_in(3, || ruled(""), use_rules).await;
         let third = &cluster.node(3).node;
         third.access().set_rules(rules("\r\n# A comment\r\n"));
         assert!(!cluster.report().await["warnings"].to_string().contains("access.rules"));
         let tomorrow = third.groups().wall_clock_ms() + 24 * 3600 * 1000;
         third
             .access()
-            .set_rules(rules(&entry("extra", Right::Read, Some(tomorrow))));
+            .set_rules(rules(&entry("extra", &[Right::Read], &[], Some(tomorrow))));
         let warnings = cluster.report().await["warnings"].to_string();
         for text in ["`access.rules` differs", "on nodes 1, 2", "node 3: the token"] {
             assert!(warnings.contains(text), "{warnings}");
@@ -148,7 +131,7 @@ fn the_status_reports_a_rule_file_that_differs_and_its_expiring_token() {
 #[test]
 fn a_revocation_that_only_one_node_knows_is_stored_again() {
     within(async {
-        let cluster = TestCluster::start_in(3, || ruled(""), has_rules).await;
+        let cluster = TestCluster::start_in(3, || ruled(""), use_rules).await;
         cluster.node(2).node.access().revoke(&[Digest::of(READER)].into());
         for server in cluster.servers() {
             until("the token is rejected", async || {

@@ -17,7 +17,7 @@ use node_testkit::time::until;
 use storage::{cold::ColdStore, index::Batch};
 
 use crate::{
-    doubles::FaultyStore,
+    doubles::{FaultyStore, on},
     recovery::{DATA, corrupt_data, use_bucket},
     server::{Server, TEXT, environment, single_node, within},
     three_nodes::until_status,
@@ -52,10 +52,7 @@ impl Fixture {
         (config.cold.hot_age, config.cold.every) = (Duration::from_secs(1), Duration::from_millis(200));
         config.cache.tail = 0;
         change(&mut config);
-        let environment = Environment {
-            cold: Some(store.clone()),
-            ..environment()
-        };
+        let environment = on(&store);
         let server = Server::start(config.clone(), environment.clone()).await;
         until_status(&server, "/readyz/cluster", 200).await;
         let groups = server.node.groups();
@@ -91,7 +88,11 @@ impl Fixture {
         match defect {
             Defect::Flip => flip(&self.store, &self.key, self.offset).await,
             Defect::Head => flip(&self.store, &self.key, 20).await,
-            Defect::Cut => replace(&self.store, &self.key, self.intact.slice(..self.offset + 1)).await,
+            Defect::Cut => {
+                self.store
+                    .replace(&self.key, self.intact.slice(..self.offset + 1))
+                    .await
+            }
             Defect::BadSector => *self.store.bad_byte.lock().unwrap() = Some((self.key.clone(), self.offset as u64)),
             Defect::Missing => self.store.delete(&self.key).await.unwrap(),
         }
@@ -99,7 +100,7 @@ impl Fixture {
 
     async fn restore(&self) {
         *self.store.bad_byte.lock().unwrap() = None;
-        replace(&self.store, &self.key, self.intact.clone()).await;
+        self.store.replace(&self.key, self.intact.clone()).await;
     }
 
     async fn restart(&mut self) {
@@ -108,15 +109,10 @@ impl Fixture {
     }
 }
 
-async fn replace(store: &FaultyStore, key: &str, bytes: Bytes) {
-    store.delete(key).await.unwrap();
-    store.put_if_absent(key, vec![bytes]).await.unwrap();
-}
-
 async fn flip(store: &FaultyStore, key: &str, at: usize) {
     let mut bytes = store.get_range(key, 0..u64::MAX).await.unwrap().to_vec();
     bytes[at] ^= 1;
-    replace(store, key, bytes.into()).await;
+    store.replace(key, bytes.into()).await;
 }
 
 async fn scrub(server: &Server, query: &str) -> ScrubReport {

@@ -76,8 +76,7 @@ async fn finish_after(server: &Server, uploads: &[Upload], change: impl FnOnce()
             "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Type: text/plain\r\n\
              Authorization: Bearer {TOKEN}\r\nTransfer-Encoding: chunked\r\n{headers}\r\n{chunk}"
         );
-        let mut connection = server.connect().await;
-        connection.write_all(request.as_bytes()).await.unwrap();
+        let connection = server.connect_and_send(request).await;
         connections.push((line, connection));
     }
     // Virtual time advances only when all of them are authorized and wait.

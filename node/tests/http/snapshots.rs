@@ -8,7 +8,9 @@ use net::rt;
 use node::{config::OnSnapshot, stream::StreamName};
 use tokio::io::AsyncWriteExt;
 
-use crate::server::{Server, TEXT, code, header, positions, read_until_silence, with_config, with_server};
+use crate::server::{
+    Server, TEXT, assert_error, code, header, positions, read_until_silence, with_config, with_server,
+};
 
 const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
 
@@ -83,10 +85,7 @@ fn a_snapshot_is_published_and_read() {
     with_server(async |server: &Server| {
         create_ten_bytes(server).await;
         let none = server.call_at("GET", "/demo/log/snapshot", &[], b"").await;
-        assert_eq!(
-            (none.status().as_u16(), code(&none).as_str()),
-            (404, "snapshot_not_found")
-        );
+        assert_error(&none, 404, "snapshot_not_found");
 
         let made = publish(server, 4, b"{\"sum\":6}").await;
         assert_eq!(made.status(), 204, "{:?}", made.body());
@@ -116,17 +115,11 @@ fn a_snapshot_is_published_and_read() {
         assert_eq!(server.read("demo/log").await, "0123456789");
 
         let stays = server.call_at("DELETE", &at("snapshot", 4), &[], b"").await;
-        assert_eq!(
-            (stays.status().as_u16(), code(&stays).as_str()),
-            (409, "snapshot_is_newest")
-        );
+        assert_error(&stays, 409, "snapshot_is_newest");
         published(server, 10, b"").await;
         for method in ["GET", "DELETE"] {
             let gone = server.call_at(method, &at("snapshot", 4), &[], b"").await;
-            assert_eq!(
-                (gone.status().as_u16(), code(&gone).as_str()),
-                (404, "snapshot_not_found")
-            );
+            assert_error(&gone, 404, "snapshot_not_found");
             assert_eq!(header(gone.headers(), "stream-snapshot-offset"), "00000000000000000010");
         }
         let empty = server.call_at("GET", &at("snapshot", 10), &[], b"").await;
@@ -177,10 +170,7 @@ fn the_redirect_to_the_newest_snapshot_is_relative() {
 fn a_snapshot_has_a_valid_offset_and_is_immutable() {
     with_server(async |server: &Server| {
         let nowhere = publish(server, 0, b"x").await;
-        assert_eq!(
-            (nowhere.status().as_u16(), code(&nowhere).as_str()),
-            (404, "stream_not_found")
-        );
+        assert_error(&nowhere, 404, "stream_not_found");
         create_ten_bytes(server).await;
         published(server, 4, b"four").await;
         published(server, 4, b"four").await;
@@ -211,7 +201,7 @@ fn a_snapshot_has_a_valid_offset_and_is_immutable() {
         }
         let bad = [("content-type", "nonsense")];
         let bad = server.call_at("PUT", &at("snapshot", 4), &bad, b"x").await;
-        assert_eq!((bad.status().as_u16(), code(&bad).as_str()), (400, "bad_content_type"));
+        assert_error(&bad, 400, "bad_content_type");
         let still = server.call_at("GET", &at("snapshot", 7), &[], b"").await;
         assert_eq!(still.body(), "four");
     });
@@ -222,10 +212,10 @@ fn a_snapshot_of_a_json_stream_lies_between_messages() {
     with_server(async |server: &Server| {
         assert_eq!(server.call("PUT", "demo/log", &JSON, b"[11,22]").await.status(), 201);
         let inside = publish(server, 2, b"x").await;
-        assert_eq!((inside.status().as_u16(), code(&inside).as_str()), (400, "bad_offset"));
+        assert_error(&inside, 400, "bad_offset");
         published(server, 3, b"{}").await;
         let inside = server.call_at("PUT", &at("retention", 2), &[], b"").await;
-        assert_eq!((inside.status().as_u16(), code(&inside).as_str()), (400, "bad_offset"));
+        assert_error(&inside, 400, "bad_offset");
 
         assert_eq!(
             server
@@ -262,10 +252,7 @@ fn a_snapshot_is_stored_in_parts_and_read_whole() {
 
         server.append("demo/log", b"x").await;
         let large = publish(server, 11, &vec![b'x'; (512 << 10) + 1]).await;
-        assert_eq!(
-            (large.status().as_u16(), code(&large).as_str()),
-            (413, "body_too_large")
-        );
+        assert_error(&large, 413, "body_too_large");
         // Without a content length, the limit is noticed during the upload.
         let mut head = format!(
             "PUT {} HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n",
@@ -297,10 +284,8 @@ fn large_bodies_and_snapshot_parts_are_uploaded_before_the_log() {
         check_long_blob(server).await;
         server.append("demo/log", &vec![b'x'; 70_000]).await;
         server.append("demo/log", b"small").await;
-        let metrics = server.call_at("GET", "/metrics", &[], b"").await;
-        let metrics = String::from_utf8_lossy(metrics.body()).into_owned();
         // One append and four parts of the snapshot; the last part goes through the log.
-        assert!(metrics.contains("\nholdfast_cold_ahead_total 5\n"), "{metrics}");
+        assert_eq!(server.metric("holdfast_cold_ahead_total").await, 5);
     });
 }
 
@@ -325,20 +310,15 @@ fn an_interrupted_upload_leaves_nothing_behind() {
         );
         let half = [head.as_bytes(), &[b'x'; 5000][..]].concat();
         // One client disconnects, one stalls.
-        let mut stream = server.connect().await;
-        stream.write_all(&half).await.expect("sent");
+        let stream = server.connect_and_send(&half).await;
         rt::sleep(Duration::from_millis(50)).await;
         drop(stream);
-        let mut stream = server.connect().await;
-        stream.write_all(&half).await.expect("sent");
+        let mut stream = server.connect_and_send(&half).await;
         let received = read_until_silence(&mut stream, Duration::from_secs(2)).await;
         assert!(received.starts_with("HTTP/1.1 408"), "{received}");
 
         let newest = server.call_at("GET", "/demo/log/snapshot", &[], b"").await;
-        assert_eq!(
-            (newest.status().as_u16(), code(&newest).as_str()),
-            (404, "snapshot_not_found")
-        );
+        assert_error(&newest, 404, "snapshot_not_found");
         for _ in 0..100 {
             if uploads() == 0 {
                 return;
@@ -361,8 +341,7 @@ fn a_slow_upload_succeeds() {
             "PUT {} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 30000\r\nConnection: close\r\n\r\n",
             at("snapshot", 4)
         );
-        let mut stream = server.connect().await;
-        stream.write_all(head.as_bytes()).await.expect("sent");
+        let mut stream = server.connect_and_send(head).await;
         for _ in 0..30 {
             rt::sleep(Duration::from_millis(100)).await;
             stream.write_all(&[b'x'; 1000]).await.expect("sent");
@@ -377,10 +356,10 @@ fn a_stream_can_be_trimmed_up_to_its_snapshot() {
     with_server(async |server: &Server| {
         create_ten_bytes(server).await;
         let kept = server.call_at("PUT", &at("retention", 4), &[], b"").await;
-        assert_eq!((kept.status().as_u16(), code(&kept).as_str()), (409, "no_snapshot"));
+        assert_error(&kept, 409, "no_snapshot");
         published(server, 6, b"six").await;
         let kept = server.call_at("PUT", &at("retention", 7), &[], b"").await;
-        assert_eq!((kept.status().as_u16(), code(&kept).as_str()), (409, "no_snapshot"));
+        assert_error(&kept, 409, "no_snapshot");
         let trimmed = server.call_at("PUT", &at("retention", 4), &[], b"").await;
         assert_eq!(trimmed.status(), 204);
         assert_eq!(
@@ -391,11 +370,11 @@ fn a_stream_can_be_trimmed_up_to_its_snapshot() {
         let gone = server
             .call("GET", "demo/log?offset=00000000000000000003", &[], b"")
             .await;
-        assert_eq!((gone.status().as_u16(), code(&gone).as_str()), (410, "offset_trimmed"));
+        assert_error(&gone, 410, "offset_trimmed");
         assert_eq!(header(gone.headers(), "stream-earliest-offset"), "00000000000000000004");
         assert_eq!(server.read_rest("demo/log").await, "456789");
         let late = publish(server, 3, b"x").await;
-        assert_eq!((late.status().as_u16(), code(&late).as_str()), (410, "offset_trimmed"));
+        assert_error(&late, 410, "offset_trimmed");
         let (_, parts) = bootstrap(server).await;
         assert_eq!(parts, owned(&[("application/json", "six"), ("text/plain", "6789")]));
     });
@@ -426,10 +405,7 @@ fn publishing_a_snapshot_can_trim_the_stream() {
 fn a_bootstrap_has_the_snapshot_and_a_part_for_each_later_append() {
     with_server(async |server: &Server| {
         let nowhere = server.call_at("GET", "/demo/log/bootstrap", &[], b"").await;
-        assert_eq!(
-            (nowhere.status().as_u16(), code(&nowhere).as_str()),
-            (404, "stream_not_found")
-        );
+        assert_error(&nowhere, 404, "stream_not_found");
         create_ten_bytes(server).await;
         let (text, none) = ("text/plain", "application/octet-stream");
         let (answer, parts) = bootstrap(server).await;
@@ -480,7 +456,7 @@ fn a_bootstrap_has_the_snapshot_and_a_part_for_each_later_append() {
         );
 
         let live = server.call_at("GET", "/demo/log/bootstrap?live=sse", &[], b"").await;
-        assert_eq!((live.status().as_u16(), code(&live).as_str()), (400, "bad_live"));
+        assert_error(&live, 400, "bad_live");
         // A snapshot inside an append: the first part is the rest of that append.
         published(server, 6, b"six").await;
         assert_eq!(
@@ -513,10 +489,7 @@ fn the_flat_route_has_no_snapshots() {
             assert_eq!(server.read_rest(name).await, "x");
         }
         let none = server.call_at("GET", "/demo/log/snapshot", &TEXT, b"").await;
-        assert_eq!(
-            (none.status().as_u16(), code(&none).as_str()),
-            (404, "stream_not_found")
-        );
+        assert_error(&none, 404, "stream_not_found");
     });
 }
 
@@ -557,8 +530,7 @@ fn an_impossible_snapshot_is_refused_before_its_body_is_read() {
             for more in ["Transfer-Encoding: chunked\r\n", "Content-Length: 1000000\r\n"] {
                 for waits in ["", "Expect: 100-continue\r\n"] {
                     let head = format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\n{more}{waits}\r\n");
-                    let mut connection = server.connect().await;
-                    connection.write_all(head.as_bytes()).await.expect("an open connection");
+                    let mut connection = server.connect_and_send(head).await;
                     if waits.is_empty() && more.starts_with('T') {
                         connection
                             .write_all(b"5\r\nhello\r\n")
@@ -575,10 +547,7 @@ fn an_impossible_snapshot_is_refused_before_its_body_is_read() {
             }
         }
         let none = server.call_at("GET", "/demo/log/snapshot", &[], b"").await;
-        assert_eq!(
-            (none.status().as_u16(), code(&none).as_str()),
-            (404, "snapshot_not_found")
-        );
+        assert_error(&none, 404, "snapshot_not_found");
         // An existing offset without leading zeros.
         let inside = "/demo/log/snapshot/10";
         assert_eq!(server.call_at("PUT", inside, &JSON, b"blob").await.status(), 204);

@@ -7,7 +7,6 @@ use h2::{Reason, RecvStream, client::SendRequest};
 use http::Request;
 use net::rt::{self, Instant};
 use node::config::Config;
-use tokio::io::AsyncWriteExt;
 
 use crate::{
     live::Events,
@@ -117,9 +116,8 @@ fn a_stalled_http2_catch_up_read_is_reset() {
 fn a_stalled_http1_live_reader_is_disconnected() {
     with_config(one_waiter, async |server: &Server| {
         server.create("s").await;
-        let mut reader = server.connect().await;
         let ask = b"GET /v1/stream/s?offset=now&live=sse HTTP/1.1\r\nHost: localhost\r\n\r\n";
-        reader.write_all(ask).await.expect("an open connection");
+        let mut reader = server.connect_and_send(ask).await;
         rt::sleep(Duration::from_millis(100)).await;
         assert_eq!(server.open("s?offset=now&live=sse").await.status(), 503, "it waits");
         // More than the socket buffers hold.

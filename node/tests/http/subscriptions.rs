@@ -31,10 +31,10 @@ mod webhooks;
 use std::time::Duration;
 
 use net::rt;
-use node::{config::Config, stream::Offset};
+use node::config::Config;
 use serde_json::{Value, json};
 
-use crate::server::{Server, code, header, parsed};
+use crate::server::{Server, code, header, offset, parsed};
 
 const ROOT: &str = "/v1/stream/__ds/subscriptions";
 
@@ -140,10 +140,6 @@ async fn in_wake(server: &Server, path: &str, wake: &Value, mut fields: Value) -
 /// The fields that acknowledge an offset, and end the wake.
 fn done(stream: &str, acked: u64) -> Value {
     json!({ "acks": [{ "stream": stream, "offset": offset(acked) }], "done": true })
-}
-
-fn offset(bytes: u64) -> String {
-    Offset(bytes).to_string()
 }
 
 /// An element of the `streams` of a subscription.

@@ -22,7 +22,7 @@ use node_testkit::time::until;
 use crate::doubles::{DELETION, FaultyDisk, FaultyStore};
 use crate::recovery::use_bucket;
 use crate::server::{Server, TEXT, environment, with_environment, within};
-use crate::three_nodes::{configs, end, until_status};
+use crate::three_nodes::{configs, end, start_all, until_all_ready};
 
 const GROUP: GroupId = GroupId(0);
 
@@ -507,25 +507,16 @@ fn only_the_leader_of_the_term_finds_garbage() {
 #[test]
 fn nothing_is_uploaded_while_a_member_has_no_bucket() {
     within(async {
-        let mut nodes: Vec<_> = configs(|_| {})
-            .into_iter()
-            .map(|config| (config, environment()))
-            .collect();
-        let mut cluster = Vec::new();
-        for (config, environment) in nodes.clone() {
-            cluster.push(Server::start(config, environment).await);
-        }
-        for server in &cluster {
-            until_status(server, "/readyz/cluster", 200).await;
-        }
+        let (mut configs, nodes) = (configs(|_| {}), [(); 3].map(|()| environment()));
+        let mut cluster = start_all(&configs, &nodes).await;
+        until_all_ready(&cluster).await;
         let stream = stream_in_group(&cluster[0].node, "log");
         assert_eq!(cluster[0].call("PUT", &stream, &TEXT, b"data").await.status(), 201);
 
         // The first step of a rolling restart that adds a bucket.
         cluster.remove(0).node.shutdown(Duration::ZERO).await;
-        let (mut config, environment) = nodes.remove(0);
-        use_bucket(&mut config);
-        cluster.insert(0, Server::start(config, environment).await);
+        use_bucket(&mut configs[0]);
+        cluster.insert(0, Server::start(configs[0].clone(), nodes[0].clone()).await);
         let service = cluster[0].node.service();
         let view = service.groups.view(GROUP);
         let streams = || view.streams_to_tier(u64::MAX, EVERYTHING, 1).unwrap();

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     live::Events,
-    server::{Server, TEXT, code, header, with_config, with_server, within},
+    server::{Server, TEXT, code, header, producer, with_config, with_server, within},
     three_nodes::{end, three},
 };
 
@@ -111,16 +111,8 @@ fn the_redirect_has_the_position_of_its_snapshot() {
 fn a_sequence_gap_names_the_expected_number() {
     with_server(async |server: &Server| {
         server.create("s").await;
-        let headers = |seq| {
-            [
-                TEXT[0],
-                ("producer-id", "p"),
-                ("producer-epoch", "0"),
-                ("producer-seq", seq),
-            ]
-        };
-        server.call("POST", "s", &headers("0"), b"x").await;
-        let gap = server.call("POST", "s", &headers("5"), b"x").await;
+        server.call("POST", "s", &producer("p", "0", "0"), b"x").await;
+        let gap = server.call("POST", "s", &producer("p", "0", "5"), b"x").await;
         assert_eq!(json(&gap)["error"]["expected_seq"], 1);
     });
 }

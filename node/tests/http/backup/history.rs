@@ -4,13 +4,14 @@ mod effects;
 
 use net::clock::Clock;
 use net_testkit::TestClock;
-use node::backup::restore::{self, DeletionKind, Deletions, Extraction, Request, RestoreError, Scratch, Target};
+use node::backup::restore::{self, DeletionKind, Deletions, Extraction, Request, RestoreError, Target};
 use node::ids::GroupId;
 use node::stream::{StreamName, group_of};
 use node_testkit::cluster::{TestCluster, stream_in};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::recovery::scratch;
 
 const PERIOD: Duration = Duration::from_secs(15);
 
@@ -20,11 +21,6 @@ fn config() -> Config {
     config.cold.grace = Duration::from_millis(100);
     config.cold.backup_retention = Some(PERIOD);
     config
-}
-
-fn scratch() -> Scratch {
-    let Environment { disk, index, clock, .. } = environment();
-    Scratch { disk, index, clock }
 }
 
 fn at(at_ms: u64) -> Target {

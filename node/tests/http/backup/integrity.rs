@@ -10,13 +10,8 @@ async fn damage(store: &FaultyStore, (key, bytes): &(String, Bytes), defect: Def
     match defect {
         Defect::Archived => store.set_archived(key, true),
         Defect::Missing => store.delete(key).await.unwrap(),
-        Defect::Truncated => replace(store, key, bytes.slice(..bytes.len() - 1)).await,
+        Defect::Truncated => store.replace(key, bytes.slice(..bytes.len() - 1)).await,
     }
-}
-
-async fn replace(store: &FaultyStore, key: &str, bytes: Bytes) {
-    store.delete(key).await.unwrap();
-    store.put_if_absent(key, vec![bytes]).await.unwrap();
 }
 
 /// No audit follows the first one.
@@ -46,7 +41,7 @@ fn unreadable_cold_data_is_named_and_fails_a_backup_on_request_also_after_a_rest
             until_problem(&server, &finding).await;
             let (status, body) = request_backup(&server, &[]).await;
             assert!(status == 409 && body.contains(&finding), "{status} {body}");
-            replace(&store, &object.0, object.1.clone()).await;
+            store.replace(&object.0, object.1.clone()).await;
             assert_eq!(request_backup(&server, &[]).await.0, 200);
             until_healthy(&server).await;
         }

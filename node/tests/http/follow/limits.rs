@@ -6,12 +6,7 @@ use bytes::Bytes;
 use futures_util::future::join;
 use http::Request;
 use net::rt;
-use node::{
-    access::{NewToken, Right},
-    config::Config,
-    server::Environment,
-    stream::StreamName,
-};
+use node::{access::Right, config::Config, server::Environment, stream::StreamName};
 use tokio::io::AsyncWriteExt;
 
 use super::{
@@ -20,7 +15,7 @@ use super::{
     delete, put,
 };
 use crate::{
-    access::{WRITER, ask, jwt, ruled, rules, with_rules},
+    access::{WRITER, ask, entry, jwt, ruled, rules, with_rules},
     doubles::FaultyIndex,
     server::{Server, TEXT, code, in_real_time, read_until_silence, serve, with_config},
 };
@@ -139,10 +134,9 @@ fn a_long_message_is_sent_in_bounded_frames() {
         )
         .await;
         for envelope in [false, true] {
-            let mut connection = server.connect().await;
             let request =
                 format!("GET /v1/follow?stream=s/a&offset=-1&envelope={envelope} HTTP/1.1\r\nHost: localhost\r\n\r\n");
-            connection.write_all(request.as_bytes()).await.expect("sent");
+            let mut connection = server.connect_and_send(request).await;
             let mut received = String::new();
             while !received.contains("end\"") {
                 received += &read_until_silence(&mut connection, Duration::from_millis(20)).await;
@@ -176,9 +170,8 @@ fn stalled_and_half_closed_clients_are_released() {
         while body.data().await.expect("a reset, not the end").is_ok() {}
         until_released(server).await;
 
-        let mut connection = server.connect().await;
         let request = b"GET /v1/follow?prefix=s/&offset=now HTTP/1.1\r\nHost: localhost\r\n\r\n";
-        connection.write_all(request).await.expect("sent");
+        let mut connection = server.connect_and_send(request).await;
         connection.shutdown().await.expect("half-closed");
         let mut received = String::new();
         while !received.contains("\r\n:\n\n") {
@@ -221,17 +214,7 @@ fn every_stream_needs_the_read_permission_whether_it_exists_or_not() {
 
 #[test]
 fn a_response_ends_when_any_of_its_permissions_is_revoked() {
-    let token = |on: &[&str]| {
-        let on: Vec<String> = on.iter().map(|scope| (*scope).to_owned()).collect();
-        let token = NewToken {
-            name: "follower",
-            token: "follower",
-            rights: &[Right::Read],
-            on: &on,
-            expires_ms: None,
-        };
-        token.to_toml()
-    };
+    let token = |on: &[&str]| entry("follower", &[Right::Read], on, None);
     let (before, after) = (token(&["chat", "news"]), token(&["chat", "=news/a"]));
     for selection in ["stream=chat/a&stream=news/b", "prefix=news/"] {
         with_rules(&before, async |server: &Server| {
@@ -250,17 +233,11 @@ fn a_response_ends_when_any_of_its_permissions_is_revoked() {
 /// In real time, because a paused scan blocks its thread.
 #[test]
 fn an_event_is_not_sent_if_its_token_is_removed_while_it_is_read() {
-    let token = NewToken {
-        name: "follower",
-        token: "follower",
-        rights: &[Right::Read],
-        on: &["chat".to_owned()],
-        expires_ms: None,
-    };
+    let token = entry("follower", &[Right::Read], &["chat"], None);
     let index = Arc::new(FaultyIndex::default());
     let environment = Environment {
         index: index.clone(),
-        ..ruled(&token.to_toml())
+        ..ruled(&token)
     };
     let change = |config: &mut Config| {
         config.access.rules = Some("access.toml".to_owned());

@@ -7,7 +7,6 @@ use net::rt;
 use node::{
     config::{ColdBackend, Config},
     ids::GroupId,
-    server::Environment,
 };
 use node_testkit::{
     cluster::{GROUPS, TestCluster, admin, stream_in},
@@ -22,17 +21,13 @@ use super::{
     delete, offset, put,
 };
 use crate::{
-    doubles::FaultyStore,
-    server::{Server, TEXT, environment, with_environment, within},
+    doubles::{FaultyStore, on},
+    server::{Server, TEXT, with_environment, within},
 };
 
 /// Runs a test on a node with the empty stream `s/live`, and so many closed streams `s/cold-N` whose data is only in the object store.
 fn with_cold(count: usize, test: impl AsyncFnOnce(&Server, &FaultyStore)) {
     let store = Arc::new(FaultyStore::default());
-    let environment = Environment {
-        cold: Some(store.clone()),
-        ..environment()
-    };
     let tiering = |config: &mut Config| {
         config.cold.backend = ColdBackend::Local;
         (config.cold.hot_age, config.cold.every) = (Duration::from_secs(1), Duration::from_millis(200));
@@ -40,7 +35,7 @@ fn with_cold(count: usize, test: impl AsyncFnOnce(&Server, &FaultyStore)) {
         config.cache.tail = 4096;
         config.http.follow_streams = 4;
     };
-    with_environment(environment, tiering, async |server| {
+    with_environment(on(&store), tiering, async |server| {
         server.create("s/live").await;
         for number in 0..count {
             put(

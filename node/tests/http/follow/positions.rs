@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use net::rt::{self, Instant};
-use node::{
-    access::{NewToken, Right},
-    config::Config,
-};
+use node::{access::Right, config::Config};
 use serde_json::{Value, json};
 
 use super::{
@@ -15,7 +12,7 @@ use super::{
     delete, offset, put,
 };
 use crate::{
-    access::{WRITER, ask, jwt, rules, with_rules},
+    access::{WRITER, ask, entry, jwt, rules, with_rules},
     server::{Server, TEXT, code, parsed, with_config, with_server},
 };
 
@@ -176,16 +173,7 @@ fn an_invalid_request_is_rejected() {
 
 #[test]
 fn every_stream_in_the_body_needs_the_read_permission_for_as_long_as_it_is_followed() {
-    let entry = |on: &str| {
-        let token = NewToken {
-            name: "follower",
-            token: "follower",
-            rights: &[Right::Read],
-            on: &[on.to_owned()],
-            expires_ms: None,
-        };
-        token.to_toml()
-    };
+    let entry = |on: &str| entry("follower", &[Right::Read], &[on], None);
     with_rules(&entry("inbox"), async |server: &Server| {
         let ann = jwt("ann", "read:=inbox/ann");
         for body in [

@@ -333,11 +333,7 @@ impl Fixture {
 
     /// The number of reads that the node has sent to the object store.
     pub(crate) async fn object_reads(&self) -> u64 {
-        let metrics = self.server.call_at("GET", "/metrics", &[], b"").await;
-        let metrics = String::from_utf8_lossy(metrics.body());
-        let mut lines = metrics.lines();
-        let count = lines.find_map(|line| line.strip_prefix("holdfast_cold_gets_total "));
-        count.and_then(|count| count.parse().ok()).expect("the metric")
+        self.server.metric("holdfast_cold_gets_total").await
     }
 
     /// A stream with a history: a trimmed source, a fork of it, a trimmed fork of that fork, and a fork that inherits nothing of its

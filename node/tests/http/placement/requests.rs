@@ -16,7 +16,7 @@ use storage::memory::MemoryColdStore;
 
 use crate::{
     access::{WRITER, ask, ruled},
-    server::{Server, TEXT, code, environment, header, within},
+    server::{Server, TEXT, code, environment, header, producer, within},
 };
 
 type Headers<'a> = &'a [(&'a str, &'a str)];
@@ -105,12 +105,7 @@ async fn check_text(cluster: &TestCluster, writer: &Server, url: &str) {
     expect(writer, 200, "PUT", url, &TEXT, b"").await;
     expect(writer, 409, "PUT", url, &JSON, b"").await;
     expect(writer, 409, "POST", url, &JSON, b"not JSON").await;
-    let produced = [
-        TEXT[0],
-        ("producer-id", "p"),
-        ("producer-epoch", "0"),
-        ("producer-seq", "0"),
-    ];
+    let produced = producer("p", "0", "0");
     expect(writer, 200, "POST", url, &produced, b"two ").await;
     expect(writer, 204, "POST", url, &produced, b"two ").await;
     let outdated = [TEXT[0], ("if-match", header(created.headers(), "etag"))];

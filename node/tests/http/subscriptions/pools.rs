@@ -94,16 +94,8 @@ fn a_released_stream_returns_after_its_delay_and_is_parked_with_its_error() {
             json!(["failed", 1, "chat/bad", true, "cannot parse it"])
         );
         assert_eq!(claim(server, "s", "w").await.body["error"]["parked_streams"], 1);
-        let metrics = server.call_at("GET", "/metrics", &[], b"").await.into_body();
-        for sample in [
-            "holdfast_subscription_parked_streams 1",
-            "holdfast_subscription_pending_bytes 5",
-        ] {
-            assert!(
-                String::from_utf8_lossy(&metrics).lines().any(|line| line == sample),
-                "{sample}"
-            );
-        }
+        assert_eq!(server.metric("holdfast_subscription_parked_streams").await, 1);
+        assert_eq!(server.metric("holdfast_subscription_pending_bytes").await, 5);
 
         write(server, &["good"]).await;
         assert_eq!(path(&claim(server, "s", "w").await.expect(200)), "chat/good");

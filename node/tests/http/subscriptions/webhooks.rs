@@ -207,14 +207,9 @@ fn a_failed_delivery_is_reported_and_retried() {
         );
         let error = report["last_error"].as_str().expect("an error");
         assert!(error.contains("500") && !error.contains("confidential"), "{error}");
-        let metrics = server.call_at("GET", "/metrics", &[], b"").await.into_body();
-        let metrics = String::from_utf8_lossy(&metrics);
-        for sample in [
-            "holdfast_subscriptions_failing 1",
-            r#"holdfast_subscription_deliveries_total{type="webhook",result="failed"} 1"#,
-        ] {
-            assert!(metrics.lines().any(|line| line == sample), "{sample}");
-        }
+        assert_eq!(server.metric("holdfast_subscriptions_failing").await, 1);
+        let failed = r#"holdfast_subscription_deliveries_total{type="webhook",result="failed"}"#;
+        assert_eq!(server.metric(failed).await, 1);
 
         retry.respond(200, DONE).await;
         let recovered = until(server, &format!("{ROOT}/s"), |found| found["status"] == "active").await;
