@@ -3,10 +3,9 @@
 use std::{fs, path::Path};
 
 use harness::Server;
-use serde_json::Value;
 
 use super::{
-    process::{builder, client, ensure, eventually, get, run},
+    process::{builder, ensure, eventually, fetch, fetch_json, run},
     workload::Workload,
 };
 
@@ -17,12 +16,7 @@ const SOON: &str = "hot_age = \"500ms\"\nevery = \"200ms\"\nobject = \"256KiB\"\
 
 /// The sum of a figure over all groups of a node.
 async fn total(server: &Server, figure: &str) -> u64 {
-    let stats = get(
-        &client(),
-        &format!("http://{}/cluster/hot-cold-stats", server.authority),
-    )
-    .await;
-    let stats: Value = serde_json::from_slice(stats.expect("an answer").body()).expect("JSON");
+    let stats = fetch_json(server, "/cluster/hot-cold-stats").await.unwrap();
     stats["total"][figure].as_u64().expect("a number")
 }
 
@@ -209,10 +203,7 @@ mod in_a_bucket {
         })
         .await;
         eventually("every group reports the age of its backup", async || {
-            let report = get(&client(), &format!("{}/cluster/nodes", servers[0].url()))
-                .await
-                .unwrap();
-            let report = String::from_utf8_lossy(report.body()).into_owned();
+            let (_, report) = fetch(&servers[0], "/cluster/nodes").await.unwrap();
             ensure(report.matches("backup_age_ms").count() == applied.len(), report)
         })
         .await;
@@ -220,10 +211,7 @@ mod in_a_bucket {
 
     async fn until_page_has(server: &Server, path: &str, text: &str) {
         eventually(text, async || {
-            let response = get(&client(), &format!("{}{path}", server.url())).await;
-            let page = response
-                .map(|it| String::from_utf8_lossy(it.body()).into_owned())
-                .unwrap_or_default();
+            let (_, page) = fetch(server, path).await?;
             ensure(page.contains(text), page)
         })
         .await;

@@ -20,7 +20,7 @@ use tokio_rustls::{
 };
 
 use super::{
-    process::{authorities, builder, client, cluster, ensure, eventually, get, holdfast, run},
+    process::{authorities, builder, cluster, ensure, eventually, fetch, holdfast, run},
     workload::Workload,
 };
 
@@ -36,8 +36,8 @@ async fn assert_rejected_after_restart(server: &mut Server, reason: &str) {
     server.start().unwrap();
     server.wait_for_path("/readyz/local").unwrap();
     eventually("both peers reject the node", async || {
-        let status = get(&client(), &format!("{}/cluster/status", server.url())).await;
-        let status: serde_json::Value = serde_json::from_slice(status.expect("a response").body()).expect("JSON");
+        let (_, status) = fetch(server, "/cluster/status").await.unwrap();
+        let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
         let peers = status["peers"].as_array().expect("peers");
         assert!(peers.iter().all(|peer| peer["state"] != "connected"), "{status}");
         let rejected = peers.iter().filter(|peer| peer.to_string().contains(reason));

@@ -138,17 +138,29 @@ pub(crate) async fn get(client: &Client, uri: &str) -> Result<http::Response<Byt
     client.call(request, Duration::from_secs(10)).await
 }
 
+/// Status and body of a GET.
+pub(crate) async fn fetch(server: &Server, path: &str) -> Result<(u16, String), String> {
+    let uri = format!("http://{}{path}", server.authority);
+    let response = get(&client(), &uri).await.map_err(|error| format!("{uri}: {error}"))?;
+    let body = String::from_utf8_lossy(response.body()).into_owned();
+    Ok((response.status().as_u16(), body))
+}
+
+/// The body of a successful GET.
+pub(crate) async fn fetch_json(server: &Server, path: &str) -> Result<serde_json::Value, String> {
+    let (status, body) = fetch(server, path).await?;
+    ensure(status == 200, format!("{path}: {status} {body}"))?;
+    serde_json::from_str(&body).map_err(|error| error.to_string())
+}
+
 /// The values of a metric that has the label `group`, by group.
 pub(crate) async fn group_metric(server: &Server, name: &str) -> BTreeMap<u32, u64> {
-    let metrics = get(&client(), &format!("{}/metrics", server.url())).await.unwrap();
+    let (_, metrics) = fetch(server, "/metrics").await.unwrap();
     let sample = |line: &str| {
         let (group, value) = line.strip_prefix(name)?.strip_prefix("{group=\"")?.split_once("\"} ")?;
         Some((group.parse().unwrap(), value.parse().unwrap()))
     };
-    String::from_utf8_lossy(metrics.body())
-        .lines()
-        .filter_map(sample)
-        .collect()
+    metrics.lines().filter_map(sample).collect()
 }
 
 /// Runs a test with a time limit that only a hang exceeds.

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::{
     encryption::Authority,
-    process::{Finished, builder, client, ensure, eventually, get, holdfast, run},
+    process::{Finished, builder, ensure, eventually, fetch, holdfast, run},
 };
 
 /// A single node whose configuration a test rewrites.
@@ -52,10 +52,8 @@ impl Node {
     }
 
     async fn until_status(&self, holds: impl Fn(&str) -> bool) {
-        let uri = format!("http://{}/cluster/status", self.server.authority);
         let check = async || {
-            let status = get(&client(), &uri).await.map_err(|error| error.to_string())?;
-            let status = String::from_utf8_lossy(status.body());
+            let (_, status) = fetch(&self.server, "/cluster/status").await?;
             ensure(holds(&status), status)
         };
         eventually("the status changes", check).await;

@@ -8,7 +8,7 @@ use http::Request;
 use http_body_util::Full;
 use net::rt;
 
-use super::process::{builder, client, get, holdfast, run};
+use super::process::{builder, client, fetch_json, holdfast, run};
 
 /// A node with the data directory `data` and additional settings.
 fn node(folder: &Path, name: &str, settings: &str) -> Server {
@@ -180,10 +180,7 @@ fn an_index_that_was_removed_after_a_purge_is_refused() {
         let put = put.body(Full::new(Bytes::from_static(b"kept"))).unwrap();
         assert_eq!(client.call(put, Duration::from_secs(10)).await.unwrap().status(), 201);
         loop {
-            let status = get(&client, &format!("http://{}/cluster/status", first.authority))
-                .await
-                .unwrap();
-            let status: serde_json::Value = serde_json::from_slice(status.body()).unwrap();
+            let status = fetch_json(&first, "/cluster/status").await.unwrap();
             let groups = status["groups"].as_array().expect("groups");
             if groups.iter().any(|group| group["purged"].is_object()) {
                 break;

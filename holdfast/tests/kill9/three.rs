@@ -11,7 +11,7 @@ use http::Request;
 use http_body_util::Full;
 
 use super::{
-    process::{authorities, client, cluster, ensure, eventually, get, run},
+    process::{authorities, client, cluster, ensure, eventually, fetch, run},
     workload::Workload,
 };
 
@@ -29,16 +29,14 @@ fn started_in_order(folder: &Path, order: [usize; 3]) -> Vec<Server> {
 /// Checks that the only running node acknowledges nothing, until it has detected the loss of its quorum and failed a write.
 async fn assert_no_quorum(survivor: &Server, load: &Workload) {
     let alone_since = Instant::now();
-    let client = client();
     eventually("the node is no longer ready", async || {
-        let response = get(&client, &format!("{}/readyz/cluster", survivor.url())).await;
-        let status = response.map_err(|error| error.to_string())?.status();
+        let (status, _) = fetch(survivor, "/readyz/cluster").await?;
         ensure(status == 503, status)
     })
     .await;
     let put = Request::put(format!("{}/v1/stream/without-quorum", survivor.url()));
     let put = put.body(Full::new(Bytes::new())).unwrap();
-    let response = client.call(put, Duration::from_secs(1)).await;
+    let response = client().call(put, Duration::from_secs(1)).await;
     assert!(!response.is_ok_and(|response| response.status().is_success()));
     assert_eq!(
         load.count_sent_after(alone_since),

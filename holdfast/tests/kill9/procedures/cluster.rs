@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::process::{Finished, builder, client, ensure, eventually, get, holdfast};
+use crate::process::{Finished, builder, ensure, eventually, fetch, fetch_json, holdfast};
 
 /// Settings with which a few hundred KiB behave as much data does: segments fill, the log is purged, streams above 4 KiB are tiered
 /// if there is an object store, and large bodies bypass the log. Without caches, every read uses the journal or the object store.
@@ -127,10 +127,7 @@ impl Node {
 
     /// Status and body of a GET.
     pub(super) async fn get(&self, path: &str) -> Result<(u16, String), String> {
-        let response = get(&client(), &format!("http://{}{path}", self.authority())).await;
-        let response = response.map_err(|error| format!("{}{path}: {error}", self.authority()))?;
-        let body = String::from_utf8_lossy(response.body()).into_owned();
-        Ok((response.status().as_u16(), body))
+        fetch(&self.server, path).await
     }
 
     /// Waits until a GET returns this status, with this text in the body.
@@ -146,9 +143,7 @@ impl Node {
     }
 
     pub(super) async fn json(&self, path: &str) -> Result<Value, String> {
-        let (status, body) = self.get(path).await?;
-        ensure(status == 200, format!("{path}: {status} {body}"))?;
-        serde_json::from_str(&body).map_err(|error| error.to_string())
+        fetch_json(&self.server, path).await
     }
 
     /// Runs `holdfast cluster` with these words against this node.
@@ -287,7 +282,7 @@ impl Cluster {
                     let report = node.json("/cluster/nodes").await?;
                     let mut operations = report["operations"].as_object().unwrap().values();
                     let is_settled = report["problems"] == json!([])
-                        && report["placement"]["balanced"] != false
+                        && report["placement"]["balanced"] == true
                         && operations.all(|operation| operation["state"] != "running")
                         && is_spread_over(&report, voters);
                     ensure(is_settled, &report)?;
@@ -332,7 +327,7 @@ impl IndexMut<u64> for Cluster {
 fn is_spread_over(report: &Value, nodes: &[u64]) -> bool {
     let is_placed = |group: &Value| {
         let voters = voters(group);
-        group["as_wanted"] != false
+        group["as_wanted"] == true
             && voters.len() == nodes.len().min(VOTERS)
             && voters.iter().all(|id| nodes.contains(id))
     };

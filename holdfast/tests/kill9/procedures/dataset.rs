@@ -28,7 +28,7 @@ struct Read {
     body: Option<(usize, u32)>,
     /// As first observed.
     etag: Option<String>,
-    /// `Stream-Incarnation`, as first observed. Earlier versions send none.
+    /// `Stream-Incarnation`, as first observed. The oldest golden datasets have none.
     #[serde(default)]
     token: Option<String>,
 }
@@ -37,8 +37,6 @@ struct Read {
 #[derive(Serialize, Deserialize)]
 struct TimedStream {
     name: String,
-    /// Whether the cluster had negotiated a format with commit times when the stream was created.
-    has_times: bool,
     /// The time of each message, as first observed.
     times: Option<Vec<Option<String>>>,
 }
@@ -242,7 +240,7 @@ impl Dataset {
                 status,
                 body: (status == 200).then(|| (body.len(), crc32c::crc32c(body))),
                 etag: etag(&response),
-                token: token(&response).or_else(|| expected.token.clone()),
+                token: token(&response),
             };
             expected.token = expected.token.take().or_else(|| observed.token.clone());
             expected.etag = expected.etag.take().or_else(|| observed.etag.clone());
@@ -281,23 +279,16 @@ impl TimedStream {
             )
             .await;
         }
-        Self {
-            name,
-            has_times: true,
-            times: None,
-        }
+        Self { name, times: None }
     }
 
     async fn verify_at(&mut self, node: &Node) {
         let response = read(node, &format!("{}?envelope=true", self.name), &[]).await;
         let messages: Vec<serde_json::Value> = serde_json::from_slice(response.body()).unwrap();
         assert_eq!(messages.len(), MESSAGES, "{response:?}");
-        if token(&response).is_none() {
-            return assert!(!self.has_times, "{} runs an earlier version", node.authority());
-        }
         let time = |message: &serde_json::Value| message["time"].as_str().map(str::to_owned);
         let times: Vec<_> = messages.iter().map(time).collect();
-        assert!(times.iter().all(|time| time.is_some() == self.has_times), "{times:?}");
+        assert!(times.iter().all(Option::is_some), "{times:?}");
         let expected = self.times.get_or_insert_with(|| times.clone());
         assert_eq!(times, *expected, "{} at {}", self.name, node.authority());
     }

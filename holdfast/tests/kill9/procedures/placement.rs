@@ -1,6 +1,4 @@
 //! Clusters of earlier versions: one in which every node has every group grows until its groups are spread; another is spread already.
-//!
-//! If `KILL9_PREVIOUS` names the binary of that version, the first test begins with that one.
 
 use std::fs;
 
