@@ -530,7 +530,7 @@ fn an_impossible_snapshot_is_refused_before_its_body_is_read() {
             for more in ["Transfer-Encoding: chunked\r\n", "Content-Length: 1000000\r\n"] {
                 for waits in ["", "Expect: 100-continue\r\n"] {
                     let head = format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\n{more}{waits}\r\n");
-                    let mut connection = server.connect_and_send(head).await;
+                    let mut connection = server.connect_and_send(&head).await;
                     if waits.is_empty() && more.starts_with('T') {
                         connection
                             .write_all(b"5\r\nhello\r\n")
