@@ -71,7 +71,7 @@
 //!
 //! Each has valid and invalid histories as unit tests, and must find the defect of faulty servers (`tests/integration/`). The verdict of
 //! [`linear`] is compared with two independent checkers that use another specification (`examples/second_opinion`). A history can be
-//! exported as JSON lines, or as [EDN](history::History::to_edn) for Jepsen's tools.
+//! exported as JSON lines.
 
 pub mod checker;
 pub mod client;

@@ -115,7 +115,7 @@ async fn main() -> ExitCode {
 
     let history = recorder.history();
     if let Some(path) = options.history
-        && let Err(error) = std::fs::write(&path, history.for_file(path.as_ref()))
+        && let Err(error) = std::fs::write(&path, history.to_json_lines())
     {
         eprintln!("{path}: {error}");
         return ExitCode::from(2);

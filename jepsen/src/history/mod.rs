@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 mod answer;
 mod clocks;
-mod edn;
 mod event;
 pub(crate) mod extensions;
 mod op;
@@ -87,16 +86,6 @@ impl History {
         }
         out.push('\n');
         out
-    }
-
-    /// The content of a file of this name: [`History::to_edn`] if it ends in `.edn`, else [`History::to_json_lines`].
-    #[must_use]
-    pub fn for_file(&self, path: &std::path::Path) -> String {
-        if path.extension().is_some_and(|ending| ending == "edn") {
-            self.to_edn()
-        } else {
-            self.to_json_lines()
-        }
     }
 
     /// Parses the output of [`History::to_json_lines`].

@@ -73,7 +73,7 @@ impl Outcome {
         let mut pages: Vec<PathBuf> = page.map(Into::into).into_iter().collect();
         if !holds {
             let path = folder.join("history.jsonl");
-            write(&path, &self.history.for_file(&path))?;
+            write(&path, &self.history.to_json_lines())?;
             println!("  history {}", path.display());
             if let Some(history) = &self.subscriptions {
                 let path = folder.join("subscriptions.jsonl");
