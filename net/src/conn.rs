@@ -3,7 +3,6 @@
 mod replayed;
 mod timeout_io;
 
-use std::future::Future;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::pin::Pin;

@@ -19,8 +19,8 @@ mod stalled;
 mod unread;
 
 pub use abort::{Abort, AbortSignal};
-pub use client::{CallError, CallErrorKind, Client, ClientOptions, Duplex, Pieces, Secure};
-pub use connection::{Protocol, Windows, serve_connection, serve_connection_with};
+pub use client::{CallError, CallErrorKind, Client, ClientOptions, Pieces};
+pub use connection::{Protocol, serve_connection};
 pub use error::ServeError;
 pub use input_end::InputEnd;
 pub use limits::Limits;

@@ -22,11 +22,6 @@ impl<T> Replayed<T> {
         Self { first, io }
     }
 
-    /// The bytes that are still to be replayed, and the connection.
-    pub fn into_parts(self) -> (Bytes, T) {
-        (self.first, self.io)
-    }
-
     /// The bytes that are still to be replayed.
     pub fn first(&self) -> &[u8] {
         &self.first

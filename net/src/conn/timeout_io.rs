@@ -1,6 +1,5 @@
 //! Server side of a connection, with a write timeout and a graceful close.
 
-use std::future::Future;
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::pin::Pin;

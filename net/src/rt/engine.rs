@@ -51,19 +51,14 @@ pub trait Engine: Send + Sync {
     /// An event has occurred; see [`note`](super::note).
     fn note(&self, _event: &'static str) {}
 
-    /// Whether tasks may be suspended before they take a lock; see [`Engine::before_lock`].
+    /// Whether tasks may be suspended before they take a lock; see [`Engine::before_acquisition`].
     fn suspends_tasks(&self) -> bool {
         false
     }
 
-    /// The running task is about to take a [`Mutex`](super::Mutex) around a value of this type. The engine may suspend it here, as an
-    /// operating system may suspend a thread.
-    fn before_lock(&self, _type_name: &'static str) {}
-
-    /// As [`Engine::before_lock`], which it calls by default, with the lock site.
-    fn before_acquisition(&self, acquisition: Acquisition) {
-        self.before_lock(acquisition.type_name);
-    }
+    /// The running task is about to take a [`Mutex`](super::Mutex). The engine may suspend it here, as an operating
+    /// system may suspend a thread.
+    fn before_acquisition(&self, _acquisition: Acquisition) {}
 
     /// The running task has taken a [`Mutex`](super::Mutex).
     fn after_lock(&self) {}

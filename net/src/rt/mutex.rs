@@ -19,14 +19,6 @@ impl<T> Mutex<T> {
     pub const fn new(value: T) -> Self {
         Self(std::sync::Mutex::new(value))
     }
-
-    /// The value.
-    ///
-    /// # Errors
-    /// As [`std::sync::Mutex::into_inner`].
-    pub fn into_inner(self) -> LockResult<T> {
-        self.0.into_inner()
-    }
 }
 
 impl<T: ?Sized> Mutex<T> {
@@ -114,14 +106,6 @@ impl<T: ?Sized> Mutex<T> {
                 Err(TryLockError::Poisoned(PoisonError::new(guard(poisoned.into_inner()))))
             }
         }
-    }
-
-    /// The value; no lock is needed.
-    ///
-    /// # Errors
-    /// As [`std::sync::Mutex::get_mut`].
-    pub fn get_mut(&mut self) -> LockResult<&mut T> {
-        self.0.get_mut()
     }
 }
 

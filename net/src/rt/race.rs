@@ -1,6 +1,5 @@
 //! Race of two futures, whose winner a simulation chooses at random when both are ready.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 

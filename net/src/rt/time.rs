@@ -1,8 +1,7 @@
 //! Monotonic time: instants, sleeps and timeouts.
 
 use std::fmt;
-use std::future::Future;
-use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::ops::{Add, AddAssign, Sub};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -39,11 +38,6 @@ impl Instant {
     /// The time since an earlier instant; zero if `earlier` is later.
     pub fn saturating_duration_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
-    }
-
-    /// The time since an earlier instant; zero if `earlier` is later.
-    pub fn duration_since(self, earlier: Self) -> Duration {
-        self.saturating_duration_since(earlier)
     }
 
     /// The time since this instant.
@@ -83,12 +77,6 @@ impl AddAssign<Duration> for Instant {
     }
 }
 
-impl SubAssign<Duration> for Instant {
-    fn sub_assign(&mut self, duration: Duration) {
-        *self = *self - duration;
-    }
-}
-
 /// Waits for this duration.
 pub fn sleep(duration: Duration) -> Sleep {
     sleep_until(Instant::now() + duration)
@@ -118,11 +106,6 @@ enum Timer {
 }
 
 impl Sleep {
-    /// The instant it waits for.
-    pub fn deadline(&self) -> Instant {
-        self.deadline
-    }
-
     /// Changes the instant, also after it has elapsed.
     pub fn reset(&mut self, deadline: Instant) {
         self.deadline = deadline;

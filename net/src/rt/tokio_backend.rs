@@ -1,7 +1,6 @@
 //! Production backend of the runtime: the only module that uses OS threads, and tokio's tasks, timers and sockets.
 #![expect(clippy::disallowed_methods, reason = "the implementation that the lint points to")]
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::num::NonZero;

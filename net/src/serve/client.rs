@@ -1,4 +1,4 @@
-//! HTTP/1.1 client with a connection pool and a timeout for each call. For `https://` the caller provides TLS ([`Secure`]).
+//! HTTP/1.1 client without TLS, with a connection pool and a timeout for each call.
 //!
 //! A failed call tells whether the server may have received the request: `sent` is false only if nothing was written. So a caller
 //! can distinguish "not done" from "unknown". Redirects aren't followed.
@@ -10,13 +10,11 @@ mod pieces;
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use http::header::{HOST, HeaderValue};
 use http::uri::PathAndQuery;
 use http::{Request, Response, Uri};
@@ -24,7 +22,6 @@ use http_body::Body;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use tokio::io::{AsyncRead, AsyncWrite};
 
 pub use pieces::Pieces;
 
@@ -41,7 +38,7 @@ pub struct ClientOptions {
     /// How long an idle connection is kept. It should be shorter than the server's idle timeout, or calls fail on connections that
     /// the server is closing.
     pub idle_patience: Duration,
-    /// Timeout for connecting to one address, and another for the TLS handshake, within the timeout of the call.
+    /// Timeout for connecting to one address, within the timeout of the call.
     pub connect_patience: Duration,
     /// The most bytes of a response body. A longer one is an error.
     pub answer_bytes_max: usize,
@@ -57,18 +54,6 @@ impl Default for ClientOptions {
             answer_bytes_max: 64 * 1024 * 1024,
         }
     }
-}
-
-/// A connection that HTTP can use.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
-
-/// TLS for `https://`.
-pub trait Secure: Send + Sync {
-    /// Performs the TLS handshake with `host`. An error of the kind `InvalidData` means that the server isn't trusted or doesn't
-    /// use TLS, so a retry is useless.
-    fn secure<'a>(&'a self, host: &'a str, stream: TcpStream) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>>;
 }
 
 /// A call without a response.
@@ -95,7 +80,7 @@ impl CallError {
 /// What went wrong with a call.
 #[derive(Debug, thiserror::Error)]
 pub enum CallErrorKind {
-    /// The request's target isn't `http://authority/path`, or `https://…` if the client has TLS.
+    /// The request's target isn't `http://authority/path`.
     #[error("invalid request URL `{0}`")]
     Target(Uri),
     /// Connecting failed.
@@ -118,31 +103,19 @@ pub struct Client<B = Full<Bytes>> {
     shared: Arc<Shared<B>>,
 }
 
+#[derive(Debug)]
 struct Shared<B> {
     options: ClientOptions,
-    tls: Option<Arc<dyn Secure>>,
     /// The most recently used connection is reused first. Bounded by `idle_max` and `authorities_max`.
     idle: Mutex<BTreeMap<Server, Idle<B>>>,
-}
-
-impl<B> fmt::Debug for Shared<B> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (options, tls) = (&self.options, self.tls.is_some());
-        write!(f, "Shared {{ options: {options:?}, tls: {tls} }}")
-    }
 }
 
 /// Idle connections, with the time of their last use.
 type Idle<B> = Vec<(Instant, Connection<B>)>;
 
-/// The server of a request.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Server {
-    https: bool,
-    /// As in the URL, with brackets around an IPv6 address.
-    host: String,
-    port: u16,
-}
+/// The server of a request, as `host:port`.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Server(String);
 
 #[derive(Debug)]
 struct Connection<B> {
@@ -177,17 +150,11 @@ impl<B> Client<B>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    /// A client without TLS.
+    /// A client without connections.
     pub fn new(options: ClientOptions) -> Self {
-        Self::with_tls(options, None)
-    }
-
-    /// A client that supports `https://` if `tls` is given.
-    pub fn with_tls(options: ClientOptions, tls: Option<Arc<dyn Secure>>) -> Self {
         Self {
             shared: Arc::new(Shared {
                 options,
-                tls,
                 idle: Mutex::default(),
             }),
         }
@@ -195,14 +162,14 @@ where
 
     /// Sends a request and reads the whole response, within `timeout`.
     ///
-    /// The target is `http://host:port/path`, or `https://…` if the client has TLS. If an idle connection turns out to be closed
-    /// before anything was sent, the request is sent over another one.
+    /// The target is `http://host:port/path`. If an idle connection turns out to be closed before anything was sent,
+    /// the request is sent over another one.
     ///
     /// # Errors
     /// The response didn't arrive, or not whole.
     pub async fn call(&self, request: Request<B>, timeout: Duration) -> Result<Response<Bytes>, CallError> {
         let deadline = Instant::now() + timeout;
-        let (server, request) = split_target(request, self.shared.tls.is_some())?;
+        let (server, request) = split_target(request)?;
         let (mut connection, response) = self.send(&server, request, deadline).await?;
         let (head, body) = response.into_parts();
         let body = rt::timeout_at(deadline, collect(body, self.shared.options.answer_bytes_max)).await;
@@ -262,17 +229,13 @@ where
         Ok(Connection { sender, driver })
     }
 
-    /// Opens a connection, with TLS for `https`.
-    async fn open_stream(&self, server: &Server) -> io::Result<Box<dyn Duplex>> {
+    async fn open_stream(&self, server: &Server) -> io::Result<TcpStream> {
         let limit = self.shared.options.connect_patience;
-        let addresses = rt::resolve(&format!("{}:{}", server.host, server.port)).await?;
+        let addresses = rt::resolve(&server.0).await?;
         let stream = TcpStream::connect_any(&addresses, limit).await?;
         // Without it calls are only slower.
         drop(stream.set_nodelay(true));
-        match &self.shared.tls {
-            Some(tls) if server.https => rt::timeout(limit, tls.secure(&server.host, stream)).await?,
-            _ => Ok(Box::new(stream)),
-        }
+        Ok(stream)
     }
 
     /// Takes an idle connection that isn't known to be closed.
@@ -302,14 +265,12 @@ where
 }
 
 /// Returns the server of a request, and the request as it is sent: with a `Host` header, and a target without the authority.
-fn split_target<B>(mut request: Request<B>, tls: bool) -> Result<(Server, Request<B>), CallError> {
+fn split_target<B>(mut request: Request<B>) -> Result<(Server, Request<B>), CallError> {
     let uri = request.uri().clone();
     let invalid = || CallError::unsent(CallErrorKind::Target(uri.clone()));
-    let https = match uri.scheme_str() {
-        Some("http") => false,
-        Some("https") if tls => true,
-        _ => return Err(invalid()),
-    };
+    if uri.scheme_str() != Some("http") {
+        return Err(invalid());
+    }
     let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'));
     let authority = authority.ok_or_else(invalid)?;
     if !request.headers().contains_key(HOST) {
@@ -318,11 +279,7 @@ fn split_target<B>(mut request: Request<B>, tls: bool) -> Result<(Server, Reques
     }
     let path = uri.path_and_query().cloned();
     *request.uri_mut() = path.unwrap_or(PathAndQuery::from_static("/")).into();
-    let server = Server {
-        https,
-        host: authority.host().to_owned(),
-        port: authority.port_u16().unwrap_or(if https { 443 } else { 80 }),
-    };
+    let server = Server(format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(80)));
     Ok((server, request))
 }
 

@@ -29,24 +29,6 @@ pub enum Protocol {
     Http2,
 }
 
-/// The receive windows of an HTTP/2 connection, in bytes. An upload transfers at most one window per round trip.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Windows {
-    /// Of each stream.
-    pub stream: u32,
-    /// Of all streams together.
-    pub connection: u32,
-}
-
-impl Windows {
-    /// Windows in which a few unread streams do not block the others.
-    pub fn of_stream(bytes: u32) -> Self {
-        let stream = bytes.clamp(16 * 1024, 1 << 28);
-        let connection = stream * 4;
-        Self { stream, connection }
-    }
-}
-
 /// Serves a connection until it ends, or until `shutdown` begins and the requests in progress have their responses. The caller
 /// limits how long that may take: dropping the future closes the connection.
 ///
@@ -59,30 +41,6 @@ pub async fn serve_connection<IO, S, B>(
     protocol: Protocol,
     service: S,
     limits: &Limits,
-    shutdown: &Shutdown,
-) -> Result<(), ServeError>
-where
-    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    S: Service<Request<Incoming>, Response = Response<B>>,
-    S::Future: Send + 'static,
-    S::Error: Into<Box<dyn StdError + Send + Sync>>,
-    B: Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<Box<dyn StdError + Send + Sync>>,
-{
-    let windows = Windows::of_stream(u32::try_from(limits.buffer_bytes).unwrap_or(u32::MAX));
-    serve_connection_with(io, protocol, service, limits, windows, shutdown).await
-}
-
-/// As [`serve_connection`], with other HTTP/2 windows. An [`UnreadBudget`](super::UnreadBudget) bounds the memory of large ones.
-///
-/// # Errors
-/// The connection ended with an error.
-pub async fn serve_connection_with<IO, S, B>(
-    io: IO,
-    protocol: Protocol,
-    service: S,
-    limits: &Limits,
-    windows: Windows,
     shutdown: &Shutdown,
 ) -> Result<(), ServeError>
 where
@@ -107,13 +65,15 @@ where
                     response.map(|body| WatchedBody::new(body, watch))
                 })
             });
+            let window = limits.window_bytes.clamp(16 * 1024, 1 << 28);
             let connection = http2::Builder::new(streams.clone())
                 .timer(HyperTimer::new())
                 .auto_date_header(false)
                 .max_concurrent_streams(limits.streams_max)
                 .max_header_list_size(u32::try_from(limits.head_bytes_max).unwrap_or(u32::MAX))
-                .initial_stream_window_size(windows.stream)
-                .initial_connection_window_size(windows.connection)
+                .initial_stream_window_size(window)
+                // So that a few unread streams do not block the others.
+                .initial_connection_window_size(window * 4)
                 .max_send_buf_size(limits.buffer_bytes)
                 .keep_alive_interval(limits.head_patience)
                 .keep_alive_timeout(limits.write_patience)

@@ -7,7 +7,6 @@
 //! Chunks are small, so that a slow client can take one within the timeout. The last chunk is smaller still: a stream whose body
 //! has ended has no task to drop, so what doesn't fit into the window stays in memory.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

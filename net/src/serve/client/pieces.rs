@@ -29,7 +29,7 @@ where
     /// The head of the response didn't arrive.
     pub async fn open(&self, request: Request<B>, timeout: Duration) -> Result<Response<Pieces<B>>, CallError> {
         let deadline = Instant::now() + timeout;
-        let (server, request) = split_target(request, self.shared.tls.is_some())?;
+        let (server, request) = split_target(request)?;
         let (connection, response) = self.send(&server, request, deadline).await?;
         Ok(response.map(|body| Pieces {
             body,

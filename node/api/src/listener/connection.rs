@@ -19,7 +19,7 @@ use net::{
     conn::Replayed,
     encryption::{Encryption, Remote, is_encrypted},
     rt::{self, Either, TcpStream},
-    serve::{self, BudgetedBody, Limits, Protocol, RequestBody, ServeError, Shutdown, Sniffed, UnreadBudget, Windows},
+    serve::{self, BudgetedBody, Limits, Protocol, RequestBody, ServeError, Shutdown, Sniffed, UnreadBudget},
 };
 use node_controlplane::admin::connections::{ConnectionCounts, Rejection};
 use node_membership::peer::{Handler, Peers};
@@ -62,7 +62,6 @@ pub(super) struct Connections {
     accepts_peers: bool,
     exempt: ClientCaExempt,
     limits: Limits,
-    windows: Windows,
     pub(super) unread: UnreadBudget,
     first_bytes_timeout: Duration,
 }
@@ -130,9 +129,9 @@ impl Connections {
                 head_patience: http.idle_timeout.max(http.header_timeout),
                 write_patience: http.stall_timeout,
                 streams_max: u32::try_from(http.h2_max_streams).unwrap_or(u32::MAX),
+                window_bytes: window,
                 ..Limits::default()
             },
-            windows: Windows::of_stream(window),
             // At least one window, or an upload that is read in parts could never succeed.
             unread: UnreadBudget::new(http.max_inflight.max(http.h2_window), window),
             first_bytes_timeout: http.header_timeout,
@@ -329,7 +328,7 @@ impl Connections {
         let service = service_fn(move |request| {
             Box::pin(connections.clone().respond(request, client, slot.begin_request(), None))
         });
-        serve::serve_connection_with(io, protocol, service, &self.limits, self.windows, &self.shutdown).await
+        serve::serve_connection(io, protocol, service, &self.limits, &self.shutdown).await
     }
 
     async fn serve_restricted(
@@ -343,6 +342,7 @@ impl Connections {
         let limits = Limits {
             head_patience: self.first_bytes_timeout,
             streams_max: RESTRICTED_STREAMS_MAX,
+            window_bytes: Limits::default().window_bytes,
             ..self.limits.clone()
         };
         let has_request = Shutdown::new();
