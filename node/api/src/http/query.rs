@@ -84,11 +84,6 @@ pub(super) fn since(text: &str) -> Result<u64, ApiError> {
     })
 }
 
-/// The value of `envelope`, which may be absent.
-pub(super) fn envelope(text: Option<&str>) -> Result<bool, ApiError> {
-    flag("envelope", text)
-}
-
 /// The value of a boolean parameter, which may be absent.
 pub(super) fn flag(name: &str, text: Option<&str>) -> Result<bool, ApiError> {
     match text {

@@ -6,7 +6,6 @@
 //! was not reached, never bytes that are not the stream's.
 
 use std::{
-    convert::Infallible,
     pin::Pin,
     task::{Context, Poll},
 };
@@ -94,12 +93,6 @@ impl ResponseBody {
 impl From<Bytes> for ResponseBody {
     fn from(bytes: Bytes) -> Self {
         Self::Full(bytes)
-    }
-}
-
-impl From<Infallible> for ResponseBody {
-    fn from(never: Infallible) -> Self {
-        match never {}
     }
 }
 

@@ -1,10 +1,14 @@
 //! The request pipeline: checks, parses and authorizes a request, calls its handler, and adds the headers that all responses have.
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, header, request::Parts};
-use http_body::Body;
+use http_body::{Body, Frame};
+use http_body_util::BodyExt as _;
 use net::{clock::Clock, rng::RngSource, rt};
 use node_controlplane::admin;
 use node_controlplane::operations::Operations;
@@ -35,7 +39,7 @@ use super::{
     response_body::ResponseBody,
     restored_tags,
     routes::ClusterPath,
-    usage::{Consumer, CountedRequest},
+    usage::Consumer,
 };
 use crate::traces::{Recorder, RequestTrace, Traces};
 
@@ -281,10 +285,9 @@ impl Http {
             head,
         };
         let received = AtomicU64::new(0);
-        let counted = CountedRequest {
-            body,
-            received: &received,
-        };
+        let counted = body.inspect_frame(|frame: &Frame<Bytes>| {
+            received.fetch_add(frame.data_ref().map_or(0, Bytes::len) as u64, Ordering::Relaxed);
+        });
         let mut result = handlers::handle(&cx, head, &mut context, request, counted).await;
         if let Some(denial) = recheck.as_deref().and_then(Recheck::denial) {
             debug_assert!(result.is_err(), "no handler acts on a body that broke off");

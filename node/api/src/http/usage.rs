@@ -3,10 +3,7 @@
 use std::{
     collections::BTreeMap,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -194,35 +191,6 @@ impl Body for MeteredResponse {
         {
             let wait = this.consumer.take_bytes(data.len() as u64);
             this.pause = wait.filter(|_| !this.body.is_end_stream()).map(rt::sleep);
-        }
-        frame
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// A request body whose bytes are counted.
-pub(super) struct CountedRequest<'a, B> {
-    pub(super) body: B,
-    pub(super) received: &'a AtomicU64,
-}
-
-impl<B: Body<Data = Bytes> + Unpin> Body for CountedRequest<'_, B> {
-    type Data = Bytes;
-    type Error = B::Error;
-
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let frame = Pin::new(&mut self.body).poll_frame(cx);
-        if let Poll::Ready(Some(Ok(frame))) = &frame
-            && let Some(data) = frame.data_ref()
-        {
-            self.received.fetch_add(data.len() as u64, Ordering::Relaxed);
         }
         frame
     }

@@ -69,7 +69,7 @@ fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
     }
     let [tail, since, envelope, compact, errors] =
         query::parameters(&head.uri, ["tail", "since", "envelope", "compact", "errors"])?;
-    let envelope = query::envelope(envelope.as_deref())?;
+    let envelope = query::flag("envelope", envelope.as_deref())?;
     Ok(FollowOptions {
         from: ReadPosition::Start,
         window: Window {
@@ -79,11 +79,9 @@ fn options(head: &Parts) -> Result<FollowOptions, ApiError> {
         },
         local: query::is_local(&head.uri)?,
         envelope,
-        compact: match compact.as_deref() {
-            None | Some("false") => false,
-            Some("true") if envelope => true,
-            Some("true") => return Err(bad_query("compact=true requires envelope=true")),
-            Some(_) => return Err(bad_query("compact must be true or false")),
+        compact: match query::flag("compact", compact.as_deref())? {
+            true if !envelope => return Err(bad_query("compact=true requires envelope=true")),
+            compact => compact,
         },
         inline_errors: match errors.as_deref() {
             None => false,

@@ -183,7 +183,7 @@ pub(super) fn read(
             .at(read_from, token)
             .at(end, before_token),
         cursor,
-        envelope: query::envelope(envelope.as_deref())?,
+        envelope: query::flag("envelope", envelope.as_deref())?,
         state_offsets: match rewrite.as_deref() {
             None => state_offsets,
             Some("false") => false,
