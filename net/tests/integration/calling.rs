@@ -47,6 +47,10 @@ fn get(addr: &str) -> Request<Full<Bytes>> {
         .expect("valid")
 }
 
+async fn failed_call(request: Request<Full<Bytes>>, timeout: Duration) -> CallError {
+    Client::default().call(request, timeout).await.expect_err("no response")
+}
+
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
 #[test]
@@ -71,20 +75,9 @@ fn a_call_without_a_response_ends_at_its_deadline() {
         let (half, _) = scripted(&["HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nhalf", ""]).await;
         for addr in [addr, half] {
             let began = Instant::now();
-            let error = Client::default()
-                .call(get(&addr), Duration::from_millis(200))
-                .await
-                .expect_err("no answer");
-            assert!(
-                matches!(
-                    error,
-                    CallError {
-                        sent: true,
-                        trouble: CallErrorKind::Deadline
-                    }
-                ),
-                "{error:?}"
-            );
+            let error = failed_call(get(&addr), Duration::from_millis(200)).await;
+            assert!(error.sent, "{error:?}");
+            assert!(matches!(error.trouble, CallErrorKind::Deadline), "{error:?}");
             assert!(began.elapsed() >= Duration::from_millis(200) && began.elapsed() < secs(2));
         }
     });
@@ -94,20 +87,9 @@ fn a_call_without_a_response_ends_at_its_deadline() {
 fn the_outcome_is_unknown_when_the_connection_breaks_after_the_request() {
     run(async {
         let (addr, connections) = scripted(&[""]).await;
-        let error = Client::default()
-            .call(get(&addr), secs(5))
-            .await
-            .expect_err("no answer");
-        assert!(
-            matches!(
-                error,
-                CallError {
-                    sent: true,
-                    trouble: CallErrorKind::Connection(_)
-                }
-            ),
-            "{error:?}"
-        );
+        let error = failed_call(get(&addr), secs(5)).await;
+        assert!(error.sent, "{error:?}");
+        assert!(matches!(error.trouble, CallErrorKind::Connection(_)), "{error:?}");
         assert_eq!(
             connections.load(Ordering::Relaxed),
             1,
@@ -119,36 +101,14 @@ fn the_outcome_is_unknown_when_the_connection_breaks_after_the_request() {
 #[test]
 fn errors_before_the_request_report_that_nothing_was_sent() {
     run(async {
-        let error = Client::default()
-            .call(get("127.0.0.1:1"), secs(5))
-            .await
-            .expect_err("no listener");
-        assert!(
-            matches!(
-                error,
-                CallError {
-                    sent: false,
-                    trouble: CallErrorKind::Connect(_)
-                }
-            ),
-            "{error:?}"
-        );
+        let error = failed_call(get("127.0.0.1:1"), secs(5)).await;
+        assert!(!error.sent, "{error:?}");
+        assert!(matches!(error.trouble, CallErrorKind::Connect(_)), "{error:?}");
         for target in ["/only/a/path", "https://127.0.0.1:1/", "http://user@127.0.0.1:1/"] {
             let request = Request::get(target).body(Full::default()).expect("valid");
-            let error = Client::default()
-                .call(request, secs(5))
-                .await
-                .expect_err("not a target");
-            assert!(
-                matches!(
-                    error,
-                    CallError {
-                        sent: false,
-                        trouble: CallErrorKind::Target(_)
-                    }
-                ),
-                "{error:?}"
-            );
+            let error = failed_call(request, secs(5)).await;
+            assert!(!error.sent, "{error:?}");
+            assert!(matches!(error.trouble, CallErrorKind::Target(_)), "{error:?}");
         }
     });
 }
@@ -173,16 +133,8 @@ fn a_redirect_is_returned_and_a_long_body_is_an_error() {
                 })
             };
             let error = client(10).call(get(&addr), secs(5)).await.expect_err("too long");
-            assert!(
-                matches!(
-                    error,
-                    CallError {
-                        sent: true,
-                        trouble: CallErrorKind::TooLong(10)
-                    }
-                ),
-                "{error:?}"
-            );
+            assert!(error.sent, "{error:?}");
+            assert!(matches!(error.trouble, CallErrorKind::TooLong(10)), "{error:?}");
             let whole = client(11).call(get(&addr), secs(5)).await.expect("exactly the limit");
             assert_eq!(whole.into_body(), "hello world");
         }

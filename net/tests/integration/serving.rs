@@ -9,6 +9,7 @@ use http::{Request, Response};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
+use hyper::client::conn::http2;
 use hyper::service::service_fn;
 use net::conn::{HyperExec, HyperIo};
 use net::rt::{self, Instant, TcpListener, TcpStream};
@@ -89,8 +90,22 @@ pub(crate) async fn server(limits: Limits, shutdown: Shutdown) -> (String, tokio
     (addr, ends)
 }
 
-pub(crate) async fn connect(addr: &str) -> TcpStream {
+async fn connect(addr: &str) -> TcpStream {
     TcpStream::connect(addr).await.expect("a connection")
+}
+
+/// Connects and sends `text`.
+pub(crate) async fn send(addr: &str, text: &str) -> TcpStream {
+    let mut stream = connect(addr).await;
+    stream.write_all(text.as_bytes()).await.expect("an open connection");
+    stream
+}
+
+async fn connect_http2(addr: &str) -> http2::SendRequest<Full<Bytes>> {
+    let io = HyperIo::new(connect(addr).await);
+    let (sender, connection) = http2::handshake(HyperExec, io).await.expect("a handshake");
+    drop(rt::spawn("http2 client", async move { drop(connection.await) }));
+    sender
 }
 
 /// Everything the server sends until it closes the connection.
@@ -107,11 +122,10 @@ pub(crate) async fn rest(stream: &mut TcpStream) -> String {
 fn pipelined_requests_are_answered_in_order() {
     run(async {
         let (addr, _) = server(Limits::default(), Shutdown::new()).await;
-        let mut stream = connect(&addr).await;
         let three = "POST /slow HTTP/1.1\r\nhost: x\r\ncontent-length: 3\r\n\r\none\
                      POST /quick HTTP/1.1\r\nhost: x\r\ncontent-length: 3\r\n\r\ntwo\
                      POST /quick HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 5\r\n\r\nthree";
-        stream.write_all(three.as_bytes()).await.expect("an open connection");
+        let mut stream = send(&addr, three).await;
         let received = rest(&mut stream).await;
         let positions: Vec<_> = ["one", "two", "three"].iter().map(|word| received.find(word)).collect();
         assert!(positions.is_sorted() && positions[0].is_some(), "{received}");
@@ -181,9 +195,8 @@ fn more_headers_than_allowed_and_a_head_too_long_are_answered_431() {
         let many: String = (0..150).map(|n| format!("x-{n}: 1\r\n")).collect();
         let long = format!("x: {}\r\n", "y".repeat(40_000));
         for headers in [many, long] {
-            let mut stream = connect(&addr).await;
             let request = format!("GET / HTTP/1.1\r\nhost: x\r\n{headers}\r\n");
-            stream.write_all(request.as_bytes()).await.expect("an open connection");
+            let mut stream = send(&addr, &request).await;
             let received = rest(&mut stream).await;
             assert!(received.starts_with("HTTP/1.1 431"), "{received}");
         }
@@ -227,8 +240,7 @@ fn invalid_http_gets_status_400_and_closes_the_connection() {
             "GET / HTTP/9.9\r\n\r\n",
             "GET /\0 HTTP/1.1\r\n\r\n",
         ] {
-            let mut stream = connect(&addr).await;
-            stream.write_all(nonsense.as_bytes()).await.expect("an open connection");
+            let mut stream = send(&addr, nonsense).await;
             let received = rest(&mut stream).await;
             assert!(
                 received.is_empty() || received.starts_with("HTTP/1.1 400"),
@@ -262,10 +274,7 @@ fn an_http_2_connection_without_requests_is_closed_although_it_answers_pings() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
         let began = Instant::now();
-        let io = HyperIo::new(connect(&addr).await);
-        let shaken = hyper::client::conn::http2::handshake::<_, _, Full<Bytes>>(HyperExec, io).await;
-        let (sender, connection) = shaken.expect("a handshake");
-        drop(rt::spawn("http2 client", async move { drop(connection.await) }));
+        let sender = connect_http2(&addr).await;
         let ended = rt::timeout(secs(10), ends.recv()).await;
         assert_eq!(ended.expect("closed in time"), Some(true));
         assert!(began.elapsed() >= millis(250), "{:?}", began.elapsed());
@@ -278,11 +287,7 @@ fn a_client_that_does_not_read_is_disconnected() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
         let began = Instant::now();
-        let mut stream = connect(&addr).await;
-        stream
-            .write_all(b"GET /endless HTTP/1.1\r\nhost: x\r\n\r\n")
-            .await
-            .expect("an open connection");
+        let mut stream = send(&addr, "GET /endless HTTP/1.1\r\nhost: x\r\n\r\n").await;
         let succeeded = rt::timeout(secs(10), ends.recv())
             .await
             .expect("closed in time")
@@ -296,11 +301,7 @@ fn a_client_that_does_not_read_is_disconnected() {
 fn a_slow_reader_is_served() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
-        let mut stream = connect(&addr).await;
-        stream
-            .write_all(b"GET /endless HTTP/1.1\r\nhost: x\r\n\r\n")
-            .await
-            .expect("an open connection");
+        let mut stream = send(&addr, "GET /endless HTTP/1.1\r\nhost: x\r\n\r\n").await;
         let mut buf = vec![0; 4 << 20];
         for _ in 0..8 {
             rt::sleep(millis(100)).await;
@@ -315,14 +316,8 @@ fn a_shutdown_completes_requests_and_closes_idle_connections() {
     run(async {
         let shutdown = Shutdown::new();
         let (addr, mut ends) = server(Limits::default(), shutdown.clone()).await;
-        let mut busy = connect(&addr).await;
-        let mut idle = connect(&addr).await;
-        idle.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n")
-            .await
-            .expect("an open connection");
-        busy.write_all(b"GET /slow HTTP/1.1\r\nhost: x\r\n\r\n")
-            .await
-            .expect("an open connection");
+        let mut idle = send(&addr, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
+        let mut busy = send(&addr, "GET /slow HTTP/1.1\r\nhost: x\r\n\r\n").await;
         rt::sleep(millis(50)).await;
         shutdown.begin();
         assert!(rest(&mut busy).await.starts_with("HTTP/1.1 200"));
@@ -338,11 +333,7 @@ fn http_2_is_detected_by_its_preface_and_serves_requests_concurrently() {
     run(async {
         let shutdown = Shutdown::new();
         let (addr, mut ends) = server(Limits::default(), shutdown.clone()).await;
-        let io = HyperIo::new(connect(&addr).await);
-        let (sender, connection) = hyper::client::conn::http2::handshake(HyperExec, io)
-            .await
-            .expect("a handshake");
-        drop(rt::spawn("http2 client", async move { drop(connection.await) }));
+        let sender = connect_http2(&addr).await;
         let began = Instant::now();
         let calls = (0..20).map(|n| {
             let mut sender = sender.clone();

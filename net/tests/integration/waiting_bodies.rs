@@ -14,7 +14,7 @@ use net::serve::{Client, InputEnd, Limits, Shutdown};
 use net_testkit::run;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::serving::{connect, limits, rest, server};
+use crate::serving::{limits, rest, send, server};
 
 /// A response whose body takes steps, which are separated by commas: `wait`, `input-end`, `fail`, a number for so many bytes of
 /// [`counting`], or a text.
@@ -75,8 +75,7 @@ fn the_body_is_framed_as_hyper_began_it_and_the_connection_continues() {
     run(async {
         let (addr, _) = server(Limits::default(), Shutdown::new()).await;
         for (requests, expected) in table {
-            let mut stream = connect(&addr).await;
-            stream.write_all(requests.as_bytes()).await.expect("an open connection");
+            let mut stream = send(&addr, &requests).await;
             assert_eq!(bodies(&rest(&mut stream).await), expected, "{requests:.80}");
         }
     });
@@ -99,9 +98,8 @@ fn a_waiting_body_detects_the_end_of_the_input_and_completes_before_a_shutdown()
     run(async {
         let shutdown = Shutdown::new();
         let (addr, mut ends) = server(Limits::default(), shutdown.clone()).await;
-        let mut stream = connect(&addr).await;
         let requests = get("wait,!,input-end,b", "") + &get("unanswered", "");
-        stream.write_all(requests.as_bytes()).await.expect("an open connection");
+        let mut stream = send(&addr, &requests).await;
         while stream.read_u8().await.expect("a response") != b'!' {}
         shutdown.begin();
         stream.shutdown().await.expect("an open connection");
@@ -115,11 +113,7 @@ fn a_client_that_stops_reading_or_stays_idle_after_the_wait_is_disconnected() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
         for steps in ["wait,64000000", "wait,a"] {
-            let mut stream = connect(&addr).await;
-            stream
-                .write_all(get(steps, "").as_bytes())
-                .await
-                .expect("an open connection");
+            let mut stream = send(&addr, &get(steps, "")).await;
             let ended = rt::timeout(Duration::from_secs(60), ends.recv()).await;
             assert_eq!(ended, Ok(Some(false)), "{steps}");
         }

@@ -73,9 +73,7 @@ fn write() -> Arc<dyn Disk> {
         record(RecordKind::Hot, 0, u64::MAX, "hot bytes"),
     ]);
     driven.drive();
-    let journal = driven.journal.clone();
-    driven.along(journal.remove_segments(&[2])).unwrap().unwrap();
-    drop(journal);
+    driven.remove_segments(&[2]);
     driven.close();
     disk
 }

@@ -22,15 +22,12 @@ fn bytes(disk: &CrashDisk) -> Vec<(String, Vec<u8>)> {
 fn journal() -> CrashDisk {
     let disk = CrashDisk::new(5);
     let (mut driven, _) = open(disk.disk());
-    driven.append(vec![record(RecordKind::Vote, 2, 0, "vote")]);
-    driven.drive();
+    driven.commit(vec![record(RecordKind::Vote, 2, 0, "vote")]);
     for i in 1..=8 {
         driven.append(vec![entry(2, i, vec![b'x'; 1000])]);
     }
     driven.drive();
-    let journal = driven.journal.clone();
-    driven.along(journal.remove_segments(&[2])).unwrap().unwrap();
-    drop(journal);
+    driven.remove_segments(&[2]);
     driven.close();
     disk
 }
@@ -89,8 +86,7 @@ fn a_corrupt_header_of_the_only_segment_is_damage() {
     let disk = CrashDisk::new(5);
     let (mut driven, _) = open(disk.disk());
     for index in 1..=3 {
-        driven.append(vec![entry(2, index, vec![b'x'; 10])]);
-        driven.drive();
+        driven.commit(vec![entry(2, index, vec![b'x'; 10])]);
     }
     driven.close();
     disk.with_bytes("journal/0000000000000001.seg", |bytes| bytes[20] ^= 4);

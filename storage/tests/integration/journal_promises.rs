@@ -185,8 +185,7 @@ fn nearby_records_are_read_together() {
 #[test]
 fn a_read_outside_of_records_is_refused() {
     let (mut driven, _) = open(memory());
-    let (placed, _) = driven.append(vec![entry(0, 1, "one")]);
-    driven.drive();
+    let (placed, _) = driven.commit(vec![entry(0, 1, "one")]);
     let read = |position, len| poll_once(Box::pin(driven.journal.read(position, 0, len))).unwrap();
     for position in [
         RecordLocation::NOWHERE.position,
@@ -230,8 +229,7 @@ fn a_record_larger_than_a_segment_has_a_segment_of_its_own() {
     let (_, first) = driven.append(vec![entry(0, 1, "small")]);
     let big = vec![7; 100_000];
     let (placed, outcome) = driven.append(vec![entry(0, 2, big.clone())]);
-    let (after, _) = driven.append(vec![entry(0, 3, "small")]);
-    driven.drive();
+    let (after, _) = driven.commit(vec![entry(0, 3, "small")]);
     assert!(first.is_durable() && outcome.is_durable());
     assert_eq!(placed[0].position.segment, 2);
     assert_eq!(after[0].position.segment, 3);
@@ -263,8 +261,7 @@ fn lazy_records_are_written_with_the_next_batch() {
         .append_lazily(vec![record(RecordKind::Committed, 0, 1, "")]);
     driven.drive();
     assert_eq!(driven.journal.totals().syncs, syncs, "lazy records cause no sync");
-    let (_, outcome) = driven.append(vec![entry(0, 1, "one")]);
-    driven.drive();
+    let (_, outcome) = driven.commit(vec![entry(0, 1, "one")]);
     assert!(outcome.is_durable());
     driven
         .journal
@@ -289,8 +286,7 @@ fn an_empty_append_waits_for_all_previous_records() {
     assert!(barrier.result().is_none());
     driven.drive();
     assert!(first.is_durable() && barrier.is_durable());
-    let (_, barrier) = driven.append(Vec::new());
-    driven.drive();
+    let (_, barrier) = driven.commit(Vec::new());
     assert!(barrier.is_durable(), "an empty queue needs no sync");
 }
 
@@ -311,8 +307,7 @@ fn ready_waits_while_the_queue_is_full() {
 fn a_failed_sync_poisons_the_journal() {
     let disk = CrashDisk::new(1);
     let (mut driven, _) = open(disk.disk());
-    let (_, outcome) = driven.append(vec![entry(0, 1, "good")]);
-    driven.drive();
+    let (_, outcome) = driven.commit(vec![entry(0, 1, "good")]);
     assert!(outcome.is_durable());
     disk.fail_sync(0);
     let outcome: Vec<Outcome> = (2..5).map(|i| driven.append(vec![entry(0, i, "bad")]).1).collect();
@@ -426,9 +421,7 @@ fn the_file_of_a_freed_segment_is_removed_at_the_start() {
     driven.drive();
     let name = "journal/0000000000000002.seg";
     let bytes = disk.with_bytes(name, |bytes| bytes.clone());
-    let journal = driven.journal.clone();
-    driven.along(journal.remove_segments(&[2])).unwrap().unwrap();
-    drop(journal);
+    driven.remove_segments(&[2]);
     driven.close();
     poll_once(disk.disk().create(name)).unwrap().unwrap();
     disk.with_bytes(name, |file| *file = bytes);
@@ -452,9 +445,7 @@ fn a_truncation_remains_after_its_segment_is_freed() {
         driven.append(vec![entry(1, 1, vec![0; 900])]);
     }
     driven.drive();
-    let journal = driven.journal.clone();
-    driven.along(journal.remove_segments(&[2])).unwrap().unwrap();
-    drop(journal);
+    driven.remove_segments(&[2]);
     driven.close();
     let (_, seen) = open(disk);
     let mut log = Vec::new();
@@ -584,12 +575,10 @@ fn the_wait_for_a_hanging_sync_is_measured() {
     let before = syncs(&driven.journal);
 
     hangs.store(true, Ordering::Relaxed);
-    let (_, first) = driven.append(vec![entry(0, 1, "first")]);
-    driven.drive();
+    let (_, first) = driven.commit(vec![entry(0, 1, "first")]);
     seconds.fetch_add(3, Ordering::Relaxed);
     // It waits behind the hanging batch, for a shorter time.
-    let (_, second) = driven.append(vec![entry(0, 2, "second")]);
-    driven.drive();
+    let (_, second) = driven.commit(vec![entry(0, 2, "second")]);
     seconds.fetch_add(4, Ordering::Relaxed);
     assert_eq!(driven.journal.stalled_for(), Duration::from_secs(7));
     assert!(first.result().is_none() && second.result().is_none());

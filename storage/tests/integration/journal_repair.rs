@@ -25,8 +25,7 @@ fn written_on(disk: CrashDisk) -> (CrashDisk, DrivenJournal, Vec<RecordLocation>
         .into_iter()
         .chain((0..6).map(|index| entry(0, index, payload(index))))
     {
-        locations.extend(driven.append(vec![record]).0);
-        driven.drive();
+        locations.extend(driven.commit(vec![record]).0);
     }
     locations.rotate_left(1);
     (disk, driven, locations)
@@ -316,8 +315,7 @@ fn a_last_segment_that_was_created_in_advance_cannot_vanish_with_its_header() {
     for damage in damages {
         let (disk, mut driven, _) = written();
         for index in [6, 7] {
-            driven.append(vec![entry(0, index, vec![1; 1800])]);
-            driven.drive();
+            driven.commit(vec![entry(0, index, vec![1; 1800])]);
         }
         driven.close();
         damage(&disk);
@@ -335,8 +333,7 @@ fn a_salvage_continues_after_a_truncated_or_missing_segment() {
     for is_missing in [false, true] {
         let (disk, mut driven, locations) = written();
         driven.journal.roll();
-        driven.append(vec![entry(0, 6, payload(6))]);
-        driven.drive();
+        driven.commit(vec![entry(0, 6, payload(6))]);
         driven.close();
         match is_missing {
             true => disk.lose(FIRST),
@@ -357,8 +354,7 @@ fn damage_to_a_segment_that_was_created_in_advance_does_not_prevent_a_start() {
     ];
     for damage in damages {
         let (disk, mut driven, _) = written();
-        driven.append(vec![entry(0, 6, vec![1; 2000])]);
-        driven.drive();
+        driven.commit(vec![entry(0, 6, vec![1; 2000])]);
         driven.close();
         damage(&disk);
         assert_eq!(open_for_repair(&disk).unwrap(), ((0..7).collect(), Vec::new()));

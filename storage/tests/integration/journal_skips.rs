@@ -15,8 +15,7 @@ fn written(segments: u64, freed: &[u64]) -> (CrashDisk, Vec<RecordLocation>, Vec
     driven.append(vec![record(RecordKind::Vote, 1, 0, "vote"), entry(1, 0, "idle")]);
     let mut locations = Vec::new();
     for index in 0..segments * PER_SEGMENT {
-        locations.extend(driven.append(vec![entry(0, index, vec![7; 1000])]).0);
-        driven.drive();
+        locations.extend(driven.commit(vec![entry(0, index, vec![7; 1000])]).0);
         assert_eq!(locations[index as usize].position.segment, 1 + index / PER_SEGMENT);
     }
     let journal = driven.journal.clone();

@@ -24,6 +24,12 @@ fn start(disk: &MemoryDisk, reserve: u64) -> (DrivenJournal, usize) {
     (driven, seen.iter().filter(|found| !found.repeated).count())
 }
 
+fn refresh_space(driven: &mut DrivenJournal) {
+    let journal = driven.journal.clone();
+    let refreshed = driven.along(journal.refresh_space());
+    refreshed.expect("it ends").expect("the disk reports its space");
+}
+
 #[test]
 fn a_writer_that_respects_the_reserve_can_still_delete() {
     let disk = MemoryDisk::of_size(400 * KIB);
@@ -31,30 +37,21 @@ fn a_writer_that_respects_the_reserve_can_still_delete() {
     let (mut driven, _) = start(&disk, u64::MAX);
     let mut index = 0;
     while !driven.journal.is_short_of_space() {
-        let (_, outcome) = driven.append(vec![entry(0, index, vec![7; 1000])]);
-        driven.drive();
+        let (_, outcome) = driven.commit(vec![entry(0, index, vec![7; 1000])]);
         assert!(outcome.is_durable(), "record {index}");
         index += 1;
         assert!(index < 400, "the disk never becomes short of space");
     }
     assert!(index > 250, "only {index} KiB of 400 were used");
     assert!(!driven.journal.is_out_of_space());
-    let (_, outcome) = driven.append(vec![entry(0, index, "a delete")]);
-    driven.drive();
+    let (_, outcome) = driven.commit(vec![entry(0, index, "a delete")]);
     assert!(outcome.is_durable());
 
     let segments = driven.journal.segments();
     let sealed: Vec<u64> = segments.iter().filter(|info| info.sealed).map(|info| info.id).collect();
-    let journal = driven.journal.clone();
-    driven
-        .along(journal.remove_segments(&sealed))
-        .expect("it ends")
-        .expect("they are freed");
-    driven
-        .along(journal.refresh_space())
-        .expect("it ends")
-        .expect("the disk reports its space");
-    assert!(!journal.is_short_of_space());
+    driven.remove_segments(&sealed);
+    refresh_space(&mut driven);
+    assert!(!driven.journal.is_short_of_space());
     driven.close();
     start(&disk, u64::MAX).0.close();
 }
@@ -76,8 +73,7 @@ fn writes_on_a_full_disk_wait_for_space() {
         .expect("there is so much");
     let mut waiting = Vec::new();
     for index in 0..60 {
-        waiting.push(driven.append(vec![entry(0, index, vec![7; 1000])]).1);
-        driven.drive();
+        waiting.push(driven.commit(vec![entry(0, index, vec![7; 1000])]).1);
     }
     let durable = waiting.iter().filter(|outcome| outcome.is_durable()).count();
     assert!(
@@ -93,10 +89,7 @@ fn writes_on_a_full_disk_wait_for_space() {
     driven
         .along(journal.wait_until_full())
         .expect("the full disk is reported");
-    driven
-        .along(journal.refresh_space())
-        .expect("it ends")
-        .expect("the disk reports its space");
+    refresh_space(&mut driven);
     driven.drive();
     assert!(
         driven.along(journal.wait_until_full()).is_some(),
@@ -104,10 +97,7 @@ fn writes_on_a_full_disk_wait_for_space() {
     );
 
     driven.along(others.set_len(0)).expect("memory").expect("it shrinks");
-    driven
-        .along(journal.refresh_space())
-        .expect("it ends")
-        .expect("the disk reports its space");
+    refresh_space(&mut driven);
     driven.drive();
     assert!(waiting.iter().all(Outcome::is_durable));
     driven.close();
@@ -119,11 +109,7 @@ fn a_journal_on_a_full_disk_can_be_closed_and_opened() {
     let disk = MemoryDisk::of_size(20 * KIB);
     let (mut driven, _) = start(&disk, 0);
     let outcome: Vec<Outcome> = (0..40)
-        .map(|index| {
-            let (_, outcome) = driven.append(vec![entry(0, index, vec![7; 1000])]);
-            driven.drive();
-            outcome
-        })
+        .map(|index| driven.commit(vec![entry(0, index, vec![7; 1000])]).1)
         .collect();
     let durable = outcome.iter().filter(|outcome| outcome.is_durable()).count();
     driven.journal.close();

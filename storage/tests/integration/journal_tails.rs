@@ -11,10 +11,8 @@ const SECOND: &str = "journal/0000000000000002.seg";
 fn torn_in_front() -> (CrashDisk, Vec<RecordLocation>) {
     let disk = CrashDisk::new(1);
     let (mut driven, _) = open(disk.disk());
-    driven.append(vec![entry(0, 1, "acknowledged")]);
-    driven.drive();
-    let (placed, _) = driven.append(vec![entry(0, 2, "torn"), entry(0, 3, "left"), entry(0, 4, "left")]);
-    driven.drive();
+    driven.commit(vec![entry(0, 1, "acknowledged")]);
+    let (placed, _) = driven.commit(vec![entry(0, 2, "torn"), entry(0, 3, "left"), entry(0, 4, "left")]);
     drop(driven);
     // As after a power loss before the sync: only the end of the batch is written, and nothing after it.
     let end = placed[2].position.offset as usize + 8;
@@ -46,8 +44,7 @@ fn a_removed_tail_does_not_reappear_after_new_records() {
     let (disk, placed) = torn_in_front();
     let (mut driven, _) = open(disk.disk());
     // Without a seal in between, the new record has the position of the lost one, in a batch with the same start.
-    let (again, outcome) = driven.append(vec![entry(0, 2, "TORN")]);
-    driven.drive();
+    let (again, outcome) = driven.commit(vec![entry(0, 2, "TORN")]);
     assert!(outcome.is_durable());
     assert!(again[0].position >= placed[0].position);
     driven.close();
@@ -69,10 +66,8 @@ fn a_removed_tail_is_zeroed() {
 fn invalid_bytes_before_a_later_batch_are_damage() {
     let (disk, placed) = torn_in_front();
     let (mut driven, _) = open(disk.disk());
-    driven.append(vec![entry(0, 2, "synced")]);
-    driven.drive();
-    driven.append(vec![entry(0, 3, "synced later")]);
-    driven.drive();
+    driven.commit(vec![entry(0, 2, "synced")]);
+    driven.commit(vec![entry(0, 3, "synced later")]);
     drop(driven);
     disk.with_bytes(FIRST, |bytes| bytes[placed[0].position.offset as usize - 40 + 48] ^= 1);
     match try_open(disk.disk(), options()).unwrap().map(drop) {
@@ -91,21 +86,16 @@ fn a_segment_with_a_torn_checkpoint_is_removed() {
             .map(|group| record(RecordKind::Vote, group, 0, "a vote"))
             .collect(),
     );
-    driven.append(vec![entry(7, 1, vec![0; 3000])]);
-    driven.drive();
-    driven.append(vec![entry(7, 2, vec![0; 1000])]);
-    driven.drive();
+    driven.commit(vec![entry(7, 1, vec![0; 3000])]);
+    driven.commit(vec![entry(7, 2, vec![0; 1000])]);
     drop(driven);
     // Only the header and the first vote are written.
     disk.with_bytes(SECOND, |bytes| bytes[64 + 48..].fill(0));
     let (mut driven, seen) = open(disk.disk());
     assert_eq!(indexes(&seen), [1]);
     assert_eq!(driven.cut.as_ref().map(|cut| cut.from.segment), Some(2));
-    driven.append(vec![entry(7, 2, vec![0; 1000])]);
-    driven.drive();
-    let journal = driven.journal.clone();
-    driven.along(journal.remove_segments(&[1])).unwrap().unwrap();
-    drop(journal);
+    driven.commit(vec![entry(7, 2, vec![0; 1000])]);
+    driven.remove_segments(&[1]);
     driven.close();
     let (_, seen) = open(disk.disk());
     let votes: Vec<u32> = seen
@@ -120,8 +110,7 @@ fn a_segment_with_a_torn_checkpoint_is_removed() {
 fn a_synced_segment_with_an_invalid_header_is_damaged() {
     let disk = CrashDisk::new(1);
     let (mut driven, _) = open(disk.disk());
-    driven.append(vec![entry(0, 1, "synced")]);
-    driven.drive();
+    driven.commit(vec![entry(0, 1, "synced")]);
     driven.close();
     disk.with_bytes(FIRST, |bytes| bytes[20] ^= 1);
     assert!(matches!(
@@ -140,11 +129,9 @@ fn pages_of_a_failed_sync_are_written_again() {
     for seed in 1..50 {
         let disk = CrashDisk::new(seed);
         let (mut driven, _) = open(disk.disk());
-        driven.append(vec![entry(0, 1, "synced")]);
-        driven.drive();
+        driven.commit(vec![entry(0, 1, "synced")]);
         disk.fail_sync(0);
-        driven.append(vec![entry(0, 2, "only in the page cache")]);
-        driven.drive();
+        driven.commit(vec![entry(0, 2, "only in the page cache")]);
         drop(driven);
         disk.restart();
         let (driven, seen) = open(disk.disk());
@@ -159,10 +146,8 @@ fn pages_of_a_failed_sync_are_written_again() {
 fn a_read_error_that_does_not_repeat_removes_no_record() {
     let disk = CrashDisk::new(1);
     let (mut driven, _) = open(disk.disk());
-    driven.append(vec![entry(0, 1, "earlier")]);
-    driven.drive();
-    let (placed, _) = driven.append(vec![entry(0, 2, "lastword")]);
-    driven.drive();
+    driven.commit(vec![entry(0, 1, "earlier")]);
+    let (placed, _) = driven.commit(vec![entry(0, 2, "lastword")]);
     drop(driven);
     // Nothing follows that proves that the last batch was synced.
     disk.with_bytes(FIRST, |bytes| bytes[placed[0].extent().end as usize..].fill(0));

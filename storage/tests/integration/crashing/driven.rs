@@ -102,6 +102,20 @@ impl DrivenJournal {
         (placed, outcome)
     }
 
+    /// Appends records, and runs the commit loop until it waits.
+    pub(crate) fn commit(&mut self, records: Vec<Record>) -> (Vec<RecordLocation>, Outcome) {
+        let appended = self.append(records);
+        self.drive();
+        appended
+    }
+
+    /// Removes segments, which must succeed.
+    pub(crate) fn remove_segments(&mut self, ids: &[u64]) {
+        let journal = self.journal.clone();
+        let removed = self.along(journal.remove_segments(ids));
+        removed.expect("it ends").expect("they are freed");
+    }
+
     /// Runs a future of the journal together with the commit loop. `None` after a power loss, or if it waits for ever.
     pub(crate) fn along<T>(&mut self, future: impl Future<Output = T> + Send) -> Option<T> {
         let mut future = Box::pin(future);
