@@ -105,7 +105,53 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::history_builder::{HistoryBuilder, unknown};
+    use crate::checker::history_builder::{HistoryBuilder, append, closing, producing, stored_at, tag, unknown};
+
+    /// Every kind of ending, a text that needs escapes, a forked stream, and a recovery phase.
+    fn history() -> History {
+        let mut run = HistoryBuilder::new();
+        run.create()
+            .stored(1)
+            .unknown(2)
+            .refused(
+                producing(3, 1, 7),
+                Refusal::Gap {
+                    expected: 0,
+                    received: 7,
+                },
+            )
+            .refused(append(4), Refusal::NotSent)
+            .reads(&[1, 2]);
+        let read = run.begin_read();
+        let racing = run.begin_append(5);
+        run.end(read, Ending::Unknown("the line \"went\"\ndead".into()))
+            .end(racing, stored_at(3))
+            .begin_recovery()
+            .stores(closing())
+            .reads_closed(&[1, 2, 5])
+            .delete();
+        run.begin(Op::Head);
+        let mut history = run.history();
+        let forks = Recorder::new(true);
+        let fork = Fork {
+            source: "tree-0".into(),
+            offset: Some(32),
+            sub: 0,
+            tag: tag(9),
+            len: 32,
+        };
+        let _ = forks.invoke(3, 1, &"tree-1".into(), Op::Fork(fork), 30_000_000);
+        history.forks = forks.history().events;
+        history.forks[0].invoked.order = 1_000;
+        history
+    }
+
+    #[test]
+    fn the_format_is_stable() {
+        let golden = include_str!("../../golden/history.jsonl");
+        assert_eq!(history().to_json_lines(), golden);
+        assert_eq!(History::from_json_lines(golden).ok(), Some(history()));
+    }
 
     #[test]
     fn a_history_reads_back_from_its_lines() {
