@@ -192,13 +192,10 @@ impl Parameters {
     pub fn onto(&self, scenario: Scenario) -> Result<Scenario, SettingsError> {
         let simulation = self.simulation.clone().unwrap_or_default();
         let config = self.config()?;
-        // Files of 0.4.0 record neither the loss nor these actors: the name of their scenario implies them.
-        let is_implied = |actor: &Actor| !scenario.is_swarm() && scenario.actors.contains(actor);
-        let unrecorded = [Actor::Ledger, Actor::Eraser, Actor::JobAttempts];
         Ok(Scenario {
             rows: Vec::new(),
-            actors: &self.actors | &unrecorded.into_iter().filter(is_implied).collect(),
-            loss: self.loss.or(scenario.loss.filter(|_| !scenario.is_swarm())),
+            actors: self.actors.clone(),
+            loss: self.loss,
             shape: Shape {
                 config,
                 cold: scenario.shape.cold,
