@@ -150,16 +150,17 @@ impl Failure {
     /// # Errors
     /// If it cannot be read, or is malformed.
     pub fn read_fault_file(path: &Path) -> io::Result<Self> {
-        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-        let mut table: toml::Table = toml::from_str(&std::fs::read_to_string(path)?).map_err(invalid)?;
-        for key in ["scenario", "commit"] {
+        let text = std::fs::read_to_string(path)?;
+        Self::parse_fault_file(&text).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    pub(crate) fn parse_fault_file(text: &str) -> Result<Self, toml::de::Error> {
+        let mut table: toml::Table = toml::from_str(text)?;
+        for key in ["scenario", "commit", "violated"] {
             table.entry(key).or_insert("".into());
         }
         table.entry("seed").or_insert(1.into());
-        if !table.contains_key("broke") {
-            table.entry("violated").or_insert("".into());
-        }
-        table.try_into().map_err(invalid)
+        table.try_into()
     }
 
     /// The whole corpus, in the order of the files' names.
@@ -167,19 +168,11 @@ impl Failure {
     /// # Errors
     /// When the folder or a file in it cannot be read.
     pub fn all() -> io::Result<Vec<Self>> {
-        Self::files_in(&corpus())?.iter().map(|path| Self::read(path)).collect()
-    }
-
-    /// The corpus files in a directory, in the order of their names.
-    ///
-    /// # Errors
-    /// When it cannot be read.
-    pub fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
-        let paths = std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+        let paths = std::fs::read_dir(corpus())?.map(|entry| Ok(entry?.path()));
         let mut paths: Vec<PathBuf> = paths.collect::<io::Result<_>>()?;
         paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
         paths.sort();
-        Ok(paths)
+        paths.iter().map(|path| Self::read(path)).collect()
     }
 }
 

@@ -1,12 +1,19 @@
 //! The cost of a request must not grow with the number of groups.
 
-use scenarios::actor::Actor;
-use scenarios::replay::Replay;
+const MANY_GROUPS: &str = r#"
+scenario = "request-costs"
+
+[parameters]
+nodes = 3
+groups = 32
+streams = 1
+fault_phase_ms = 30
+recovery_phase_ms = 5000
+clients = []
+measures_costs = true
+"#;
 
 #[test]
 fn requests_stay_within_their_budgets_with_many_groups() {
-    Replay::like("request-costs", 1, [3, 32, 1])
-        .with(Actor::Costs)
-        .fault_phase(30)
-        .holds();
+    scenarios::replay::holds(MANY_GROUPS);
 }

@@ -106,8 +106,8 @@ pub(crate) fn shrink(engine: EngineKind, arguments: &Shrink) -> Result<bool> {
     if !is_default && !smallest.by_faults().is_some_and(fails_by_default) {
         let engine = engine.name();
         println!("\n  No test was generated: tests use the default engine, and only {engine} reproduces this failure.");
-    } else if let Some(source) = replay::source(&smallest) {
-        println!("\nuse scenarios::replay::Replay;\n\n{source}");
+    } else {
+        println!("\n{}", replay::source(&smallest)?);
     }
     Ok(true)
 }
