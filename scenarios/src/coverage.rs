@@ -52,7 +52,7 @@ pub fn observations(run: &Run) -> BTreeSet<String> {
         observed.extend(happened.map(|(name, _)| format!("{prefix}:{name}")));
     }
     observed.extend(run.logged.iter().map(|event| format!("log:{}", event.name)));
-    observed.extend(run.decision_rows.iter().map(|(row, _)| format!("decision:{row}")));
+    observed.extend(run.decision_rows.iter().map(|row| format!("decision:{row}")));
     observed.extend(run.procedures.iter().map(|name| format!("procedure:{name}")));
     for (_, fault) in &run.faults {
         // Damage that a majority could not repair is recorded with no node.

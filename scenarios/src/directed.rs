@@ -101,7 +101,7 @@ impl DirectedTest {
         for seed in self.seed..self.seed + SEEDS_MAX {
             let shape = self.shape.clone();
             let notes = Self { seed, shape }.run(|t| test(t.clone()).map(move |()| t.control.notes()));
-            unreached.retain(|row| notes.iter().all(|(name, _)| *name != row.name()));
+            unreached.retain(|row| !notes.contains(&row.name()));
             if unreached.is_empty() {
                 return;
             }
@@ -212,7 +212,7 @@ impl TestCluster {
     /// Whether a row of a decision table has applied on any node.
     #[must_use]
     pub fn has_reached(&self, row: DecisionRow) -> bool {
-        self.control.notes().iter().any(|(name, _)| *name == row.name())
+        self.control.notes().contains(&row.name())
     }
 
     /// Whether a check was skipped for this reason.

@@ -138,8 +138,8 @@ impl Simulation {
         }
     }
 
-    /// The events of [`net::rt::note`], each with the time of its first occurrence. Only the default engine records them.
-    pub(crate) fn notes(&self) -> Vec<(&'static str, u64)> {
+    /// The events of [`net::rt::note`]. Only the default engine records them.
+    pub(crate) fn notes(&self) -> Vec<&'static str> {
         match self {
             Self::Default(engine) => engine.control().notes(),
             _ => Vec::new(),

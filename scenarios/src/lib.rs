@@ -59,8 +59,6 @@ mod tenants;
 mod transfers;
 pub mod transport;
 
-pub use rare_events::names as rare_event_names;
-
 /// A panic ends the run, so a poisoned lock needs no handling.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)

@@ -93,11 +93,6 @@ const ALL: &[RareEvent] = &[
 
 const SNAPSHOT: &str = "snapshot_installed";
 
-/// Their names.
-pub fn names() -> impl Iterator<Item = &'static str> {
-    ALL.iter().map(|(name, _)| *name).chain(of_actors())
-}
-
 fn of_actors() -> impl Iterator<Item = &'static str> {
     crate::features::all().flat_map(|feature| feature.rare_events.iter().copied())
 }
@@ -228,7 +223,7 @@ mod tests {
             compressed_puts: 0,
             of_actors: &BTreeMap::new(),
         });
-        assert_eq!(counted.len(), names().count(), "all events are named");
+        assert_eq!(counted.len(), ALL.len() + of_actors().count(), "all events are named");
         counted.into_iter().filter(|(_, times)| *times > 0).collect()
     }
 

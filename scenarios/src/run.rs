@@ -66,8 +66,8 @@ pub struct Run {
     pub exemptions: BTreeMap<&'static str, u64>,
     /// Named events in the nodes' logs.
     pub logged: Vec<LogEvent>,
-    /// The [rows of decision tables](node::decision_row) that applied, by name, each with the time of its first use in nanoseconds.
-    pub decision_rows: Vec<(&'static str, u64)>,
+    /// The [rows of decision tables](node::decision_row) that applied, by name.
+    pub decision_rows: Vec<&'static str>,
     /// The lock sites at which tasks were held.
     pub holds: HoldCoverage,
     /// Steps of the executor.

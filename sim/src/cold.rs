@@ -292,7 +292,7 @@ impl ColdStore for SimulatedColdStore {
 
 impl fmt::Debug for SimulatedColdStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FalseCold")
+        f.debug_struct("SimulatedColdStore")
             .field("faults", &self.lock().faults)
             .finish_non_exhaustive()
     }

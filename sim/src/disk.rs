@@ -484,11 +484,6 @@ impl SimulatedDisk {
         let writes: usize = state.store.inodes.values().map(|inode| inode.pending.len()).sum();
         writes + state.store.pending_names.len()
     }
-
-    /// The size of all files, in whole pages.
-    pub fn used(&self) -> u64 {
-        self.shared.lock().store.pages() * PAGE
-    }
 }
 
 /// The result of reading a [snapshot](SimulatedDisk::durable_snapshot).
@@ -499,7 +494,7 @@ pub(crate) fn at_once<T>(reading: impl Future<Output = T>) -> T {
 impl fmt::Debug for SimulatedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.shared.lock();
-        f.debug_struct("FalseDisk")
+        f.debug_struct("SimulatedDisk")
             .field("life", &state.incarnation)
             .field("names", &state.store.names)
             .finish()

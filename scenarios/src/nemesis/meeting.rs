@@ -35,7 +35,7 @@ pub(crate) fn log_uniform(rng: &mut dyn Rng, min: u64, max: u64) -> u64 {
 }
 
 /// A fault that loses no data, of any strength.
-pub(crate) fn any_fault(rng: &mut dyn Rng, node: impl Fn() -> Target) -> Fault {
+fn any_fault(rng: &mut dyn Rng, node: impl Fn() -> Target) -> Fault {
     let by = millis(log_uniform(rng, 1, 5_000));
     match rng.random_range(0..18) {
         0 => Fault::Crash(node()),

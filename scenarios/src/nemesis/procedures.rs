@@ -7,12 +7,9 @@ use sim::fault::{Fault, Target};
 use super::{Nemesis, Round, in_rounds};
 
 /// Chooses procedures that apply to the cluster as the earlier ones have left it.
-/// Without `roll_back`, there are no restores and no forced recoveries.
-pub(crate) fn procedures(shape: &Shape, roll_back: bool) -> Box<dyn Nemesis> {
-    let (mut cluster, description) = (
-        Cluster::of(shape, roll_back),
-        "a sequence of operator procedures and mistakes",
-    );
+pub(crate) fn procedures(shape: &Shape) -> Box<dyn Nemesis> {
+    let mut cluster = Cluster::of(shape);
+    let description = "a sequence of operator procedures and mistakes";
     in_rounds(description.into(), move |rng| cluster.plan(rng))
 }
 
@@ -25,12 +22,11 @@ struct Cluster {
     can_add_bucket: bool,
     has_backup: bool,
     has_former_member: bool,
-    may_roll_back: bool,
     is_first: bool,
 }
 
 impl Cluster {
-    fn of(shape: &Shape, may_roll_back: bool) -> Self {
+    fn of(shape: &Shape) -> Self {
         let nodes = if shape.begins_alone { 1 } else { shape.nodes };
         let has_backup = shape.config.cold.has_backup();
         Self {
@@ -40,7 +36,6 @@ impl Cluster {
             can_add_bucket: !has_backup && shape.config.s3.bucket.is_some(),
             has_backup,
             has_former_member: false,
-            may_roll_back,
             is_first: true,
         }
     }
@@ -64,7 +59,7 @@ impl Cluster {
             target: anyone(),
             without_routes: rng.random_bool(0.25),
         };
-        let (is_redundant, may_restore) = (nodes >= 3, self.may_roll_back && self.has_backup);
+        let is_redundant = nodes >= 3;
         vec![
             (when(nodes < machines, if is_redundant { 2 } else { 30 }), grow),
             (when(nodes > 1, if is_redundant { 3 } else { 15 }), shrink),
@@ -73,9 +68,9 @@ impl Cluster {
             (when(is_redundant, 2), Fault::CorruptIndex(anyone())),
             (2, Fault::Reconfigure),
             (when(self.can_add_bucket, 2), Fault::AddBucket),
-            (when(may_restore, 3), Fault::Restore { nodes: restored }),
-            (when(self.may_roll_back && nodes > 1, 3), Fault::ForceRecovery(anyone())),
-            (when(may_restore, 1), Fault::RestartEmpty),
+            (when(self.has_backup, 3), Fault::Restore { nodes: restored }),
+            (when(nodes > 1, 3), Fault::ForceRecovery(anyone())),
+            (when(self.has_backup, 1), Fault::RestartEmpty),
             (when(self.has_backup, 1), Fault::LoseObjects),
             (when(is_redundant && self.has_backup, 1), Fault::StartRestoredCopy),
             (1, Fault::Misconfigure(anyone())),
@@ -157,7 +152,7 @@ mod tests {
 
     #[test]
     fn the_cluster_keeps_a_node_and_is_restored() {
-        let mut cluster = Cluster::of(&Shape::of(5, 4).with_cold(), true);
+        let mut cluster = Cluster::of(&Shape::of(5, 4).with_cold());
         let (mut rng, mut is_restored) = (RngSource::from_seed(1).stream("test"), false);
         for _ in 0..500 {
             is_restored |= matches!(cluster.plan(&mut rng)[0].1, Fault::Restore { .. });

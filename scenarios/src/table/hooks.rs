@@ -85,7 +85,7 @@ impl Hook {
             Self::MeetingFaults => nemeses.push(meeting_faults(shape.nodes)),
             Self::SnapshotInterruptions => nemeses.push(Box::new(SnapshotInterruptions::default())),
             Self::DeadlineJumps(delay, pause) => nemeses.push(Box::new(DeadlineJumps::new(delay, pause / 4..pause))),
-            Self::Procedures => nemeses.push(procedures(shape, true)),
+            Self::Procedures => nemeses.push(procedures(shape)),
             Self::RollingRestart => nemeses.push(rolling_restart(shape.nodes, false)),
             Self::Upgrade => {
                 let mut upgrade = rolling_restart(shape.nodes, true);

@@ -1,4 +1,4 @@
-//! The transport of a command. It can present the simulated cluster as another cluster, version or server.
+//! The transport of a command. It can present the simulated cluster as another cluster or server.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use super::client::Client;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Server {
     Current,
-    /// A version without the copy routes.
-    Earlier,
+    /// A cluster behind a proxy that hides the copy routes.
+    Proxied,
     /// Another server of the protocol: it has only streams, and their offsets are opaque.
     Foreign,
 }
@@ -54,7 +54,7 @@ impl node_transfer::Transport for Connection {
         let (path, limit) = (request.uri().path().to_owned(), request.extensions_mut().remove());
         let lacks_route = match self.server {
             Server::Current => false,
-            Server::Earlier => path.starts_with("/v1/copy") || path.ends_with("/positions"),
+            Server::Proxied => path.starts_with("/v1/copy") || path.ends_with("/positions"),
             Server::Foreign => !path.starts_with("/v1/stream/") || path.contains("/__ds/"),
         };
         let is_other = self.alias.as_ref().is_some_and(|[shown, real]| shown != real);

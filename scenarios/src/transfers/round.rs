@@ -77,8 +77,8 @@ impl Round {
             Kind::Copy => client.one_of(&[Prefix, Bucket, Names, Names, Cluster]),
             _ => client.one_of(&[Prefix, Prefix, Bucket, Names, Cluster, Cluster]),
         };
-        let is_earlier = || !is_in_place && !is_special && client.one_in(4);
-        let mut servers = [Server::Current; 2].map(|it| if is_earlier() { Server::Earlier } else { it });
+        let is_proxied = || !is_in_place && !is_special && client.one_in(4);
+        let mut servers = [Server::Current; 2].map(|it| if is_proxied() { Server::Proxied } else { it });
         if (kind, scope) == (Kind::Copy, Names) && !client.one_in(4) {
             servers[0] = Server::Foreign;
         }
@@ -281,7 +281,7 @@ impl Round {
         let client = &self.client;
         // A command fails if a stream that it names is missing. A server without the copy route does not tell which streams
         // are copies, so a mirror deletes none there.
-        let may_delete = self.scope != Scope::Names && (self.kind, self.to) != (Kind::Mirror, Server::Earlier);
+        let may_delete = self.scope != Scope::Names && (self.kind, self.to) != (Kind::Mirror, Server::Proxied);
         let change = async |path: &String| {
             for _ in 0..client.draw(2..6) {
                 match client.draw(0..12) {

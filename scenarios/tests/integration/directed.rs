@@ -355,7 +355,7 @@ fn leaders_are_balanced_over_the_nodes() {
 }
 
 /// A client that does not read its response keeps a stopping node running. Leader balancing must not give it a group meanwhile. A group
-/// that it gets all the same, as from a node of an earlier version, must be transferred again before it exits.
+/// that it gets all the same must be transferred again before it exits.
 #[test]
 fn a_stopping_node_that_a_client_keeps_running_does_not_exit_as_a_leader() {
     let shape = |shape: &mut Shape| {

@@ -85,23 +85,19 @@ impl FromStr for Fault {
     }
 }
 
-macro_rules! serialize_as_text {
-    ($type:ty) => {
-        impl From<$type> for String {
-            fn from(value: $type) -> Self {
-                value.to_string()
-            }
-        }
-        impl TryFrom<String> for $type {
-            type Error = ParseFaultError;
-            fn try_from(text: String) -> Result<Self, ParseFaultError> {
-                text.parse()
-            }
-        }
-    };
+impl From<Fault> for String {
+    fn from(fault: Fault) -> Self {
+        fault.to_string()
+    }
 }
-serialize_as_text!(Target);
-serialize_as_text!(Fault);
+
+impl TryFrom<String> for Fault {
+    type Error = ParseFaultError;
+
+    fn try_from(text: String) -> Result<Self, ParseFaultError> {
+        text.parse()
+    }
+}
 
 #[cfg(test)]
 mod tests {

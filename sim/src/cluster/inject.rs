@@ -64,26 +64,26 @@ impl Cluster {
         self.state().planned_faults
     }
 
-    /// Injects a fault, and returns it with its targets resolved. One that this engine doesn't support is skipped, see
+    /// Injects a fault, and records it with its targets resolved. One that this engine doesn't support is skipped, see
     /// [`Cluster::left_out`]. So is one that a procedure is in the way of, see [`Cluster::defer`].
-    pub fn inject(&self, mut fault: Fault) -> Fault {
+    pub fn inject(&self, mut fault: Fault) {
         if let Some(why) = self.links().lacks(&fault) {
             *self.state().skipped_faults.entry(why).or_default() += 1;
             self.tell(0x1ef7, format_args!("skips unsupported fault: {fault}"));
-            return fault;
+            return;
         }
         if fault.is_repair()
             && let Some(repairs) = &mut self.state().lifecycle.deferred_repairs
         {
-            repairs.push(fault.clone());
-            return fault;
+            repairs.push(fault);
+            return;
         }
         self.state().planned_faults += u64::from(!fault.is_repair());
         let is_impossible = fault.is_operation() && !self.is_operable();
         let impossible = is_impossible.then_some(Exemption::ProcedureSkipped);
         if let Some(exemption) = self.obstacle(&fault).or(impossible) {
             self.exempt(exemption);
-            return fault;
+            return;
         }
         let damages = fault.damages();
         let is_disk_fault = fault.may_stop_node() && !damages;
@@ -110,7 +110,6 @@ impl Cluster {
         self.tell(0xb10, format_args!("injects: {fault}"));
         self.state().injected_faults.push((at_ns, fault.clone()));
         fault.inject(self);
-        fault
     }
 
     /// The operator causes a fault, whose targets are ids.

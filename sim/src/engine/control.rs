@@ -58,9 +58,9 @@ impl Control {
         self.0.state().holds.coverage()
     }
 
-    /// The events of [`net::rt::note`] so far, each with the time of its first occurrence.
-    pub fn notes(&self) -> Vec<(&'static str, u64)> {
-        self.0.state().notes.clone().into_iter().collect()
+    /// The events of [`net::rt::note`] so far.
+    pub fn notes(&self) -> Vec<&'static str> {
+        self.0.state().notes.iter().copied().collect()
     }
 
     // ---- hosts ----
@@ -182,11 +182,6 @@ impl Control {
         it.frozen = false;
         let parked = mem::take(&mut it.parked);
         self.0.ready.borrow_mut().extend(parked);
-    }
-
-    /// Whether a host is frozen.
-    pub fn is_frozen(&self, host: HostId) -> bool {
-        self.0.state().hosts[host.index()].frozen
     }
 
     /// Makes a host's monotonic clock run too fast by so many parts in a million (negative: too slow).

@@ -32,7 +32,7 @@ mod timer_queue;
 pub(crate) mod word;
 
 use std::cell::RefMut;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::future::Future;
 use std::mem;
@@ -163,8 +163,8 @@ struct State {
     suspensions: RngStream,
     stacks: Stacks,
     holds: Holds,
-    /// The events of [`rt::note`], each with the time of its first occurrence.
-    notes: BTreeMap<&'static str, u64>,
+    /// The events of [`rt::note`].
+    notes: BTreeSet<&'static str>,
     /// Stacks of removed tasks, to be dropped when nothing runs.
     removed_stacks: Vec<(HostId, Stack)>,
     tasks: Slots<Task>,
@@ -216,7 +216,7 @@ impl Engine {
             suspensions: rng.stream("suspensions"),
             stacks: Stacks::default(),
             holds: Holds::new(rng.stream("holds")),
-            notes: BTreeMap::new(),
+            notes: BTreeSet::new(),
             removed_stacks: Vec::new(),
             tasks: Slots::default(),
             timer_queue: TimerQueue::of_ticks(nanos(options.tick)),

@@ -112,8 +112,7 @@ impl Engine for Shared {
     }
 
     fn note(&self, event: &'static str) {
-        let now_ns = self.now_ns();
-        self.state().notes.entry(event).or_insert(now_ns);
+        self.state().notes.insert(event);
     }
 
     fn suspends_tasks(&self) -> bool {

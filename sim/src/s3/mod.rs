@@ -204,7 +204,7 @@ impl SimulatedS3 {
 
 impl fmt::Debug for SimulatedS3 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FalseS3")
+        f.debug_struct("SimulatedS3")
             .field("faults", &self.state().faults)
             .finish_non_exhaustive()
     }

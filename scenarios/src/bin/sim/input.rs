@@ -80,11 +80,11 @@ impl Input {
         let file = path.display();
         let failure = Failure::read_fault_file(&path).with_context(|| format!("cannot read {file}"))?;
         // With RocksDB it is the same scenario.
-        let (current, recorded) = (name, &failure.scenario);
-        let plain = current.strip_suffix(exploratory::BESIDE_ROCKS).unwrap_or(current);
+        let plain = name.strip_suffix(exploratory::BESIDE_ROCKS).unwrap_or(name);
+        let recorded = &failure.scenario;
         ensure!(
-            recorded.is_empty() || recorded == current || recorded == plain,
-            "{file} was recorded for scenario `{recorded}`, not `{current}`"
+            recorded.is_empty() || recorded == name || recorded == plain,
+            "{file} was recorded for scenario `{recorded}`, not `{name}`"
         );
         let seed = seed.unwrap_or(failure.seed);
         if let Some(parameters) = &failure.parameters {

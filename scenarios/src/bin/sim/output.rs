@@ -127,7 +127,7 @@ pub(crate) fn describe_writes(tally: &Tally) -> String {
 fn details(run: &Run) -> String {
     let mut text = format!("{}\n  coverage   {}\n", run.describe_scenario(), run.coverage);
     let rare = run.rare_events.iter().filter(|(_, times)| **times > 0);
-    let rare: Vec<String> = rare.map(|(what, times)| format!("{times} × {}", what)).collect();
+    let rare: Vec<String> = rare.map(|(what, times)| format!("{times} × {what}")).collect();
     if !rare.is_empty() {
         text += &format!("  rare       {}\n", rare.join("\n             "));
     }
@@ -135,7 +135,7 @@ fn details(run: &Run) -> String {
         text += &format!("  exempt     {times} × {exemption}\n");
     }
     for (why, times) in &run.unsupported {
-        text += &format!("  skipped    {times} × {}\n", why);
+        text += &format!("  skipped    {times} × {why}\n");
     }
     for reason in &run.exit_reasons {
         text += &format!("  exited     {reason}\n");

@@ -176,7 +176,7 @@ impl Summary {
     fn rare_lines(&self) -> String {
         let line = |what: &str, times| {
             let seeds = count_of(self.rare_seeds[what], "seed");
-            format!("{times} × {} in {seeds}", what)
+            format!("{times} × {what} in {seeds}")
         };
         list_by_frequency(&self.rare_events, line, "\n           ")
     }
@@ -248,7 +248,7 @@ impl Summary {
         }
         println!("  inconclusive {}", by_frequency(&self.inconclusive, " × "));
         for (why, times) in &self.unsupported {
-            println!("  skipped  {times} × {}", why);
+            println!("  skipped  {times} × {why}");
         }
         // The first runs pay for what all share.
         let memory = self.memory.iter().filter(|(digits, _)| **digits > 0);
@@ -277,7 +277,7 @@ impl Summary {
 
 /// `12 crash, 3 heal`, the most frequent first, without those that never happened.
 fn by_frequency(times: &BTreeMap<String, u64>, of: &str) -> String {
-    let describe = |what: &str, count| format!("{count}{of}{}", what);
+    let describe = |what: &str, count| format!("{count}{of}{what}");
     list_by_frequency(times, describe, ", ")
 }
 

@@ -80,7 +80,6 @@ pub(crate) struct SeedResult {
     /// Rare events, and how often they happened.
     pub(crate) rare_events: BTreeMap<String, u64>,
     /// The rows of decision tables that applied.
-    #[serde(default)]
     pub(crate) decision_rows: Vec<String>,
     /// Holds at lock sites.
     #[serde(default, skip_serializing_if = "HoldCoverage::is_empty")]
@@ -236,7 +235,7 @@ pub(crate) fn work(engine: EngineKind, changes: &Changes) -> Result<bool> {
             memory_mib: super::bench::resident_mib().map(|mib| (nth, mib)),
             hash: format!("{:016x}", run.hash),
             rare_events: run.rare_events,
-            decision_rows: run.decision_rows.iter().map(|(row, _)| (*row).to_owned()).collect(),
+            decision_rows: run.decision_rows.into_iter().map(str::to_owned).collect(),
             holds: run.holds,
             exemptions: by_name(run.exemptions),
         };

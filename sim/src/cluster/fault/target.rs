@@ -3,13 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
-
 use super::ParseFaultError;
 
 /// The nodes that a fault hits. Roles are resolved when it is injected.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(into = "String", try_from = "String")]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Target {
     /// These nodes, by id (ids start at 1).
     Nodes(Vec<u32>),
