@@ -257,8 +257,7 @@ impl<'a> ServerStream<'a> {
         }
         if stored.is_empty() || number(&head.headers, "stream-next-offset") != Some(start + stored.len() as u64) {
             return Err(Failure::invalid_response(&format!(
-                "the data at offset {start} does not have its stored length: if {} has http.state_offsets, upgrade it",
-                self.remote.url()
+                "the data at offset {start} does not have its stored length"
             )));
         }
         Ok(stored)

@@ -235,11 +235,6 @@ impl Round {
         }
         // Its last requests arrive meanwhile.
         client.pause(300..900).await;
-        if self.scope == Scope::Cluster && self.to == Server::Proxied {
-            // It pauses a new subscription in a second request, and the next command rejects an active one.
-            let line = format!("POST {}/pause", subscription(&self.destination));
-            client.send(&line, &[("content-type", "application/json")], "{}").await;
-        }
         false
     }
 }

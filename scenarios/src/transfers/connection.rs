@@ -54,7 +54,7 @@ impl node_transfer::Transport for Connection {
         let (path, limit) = (request.uri().path().to_owned(), request.extensions_mut().remove());
         let lacks_route = match self.server {
             Server::Current => false,
-            Server::Proxied => path.starts_with("/v1/copy") || path.ends_with("/positions"),
+            Server::Proxied => path.starts_with("/v1/copy"),
             Server::Foreign => !path.starts_with("/v1/stream/") || path.contains("/__ds/"),
         };
         let is_other = self.alias.as_ref().is_some_and(|[shown, real]| shown != real);

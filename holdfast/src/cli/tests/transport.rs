@@ -130,7 +130,7 @@ fn a_wait_fails_over_with_tls_and_skips_untrusted_nodes() {
             let operation = json!({ "do": "replace", "node": 2, "state": state });
             response(
                 "200 OK",
-                json!({ "nodes": nodes, "operations": { "1": operation } }).to_string(),
+                json!({ "writes_available": true, "nodes": nodes, "operations": { "1": operation } }).to_string(),
             )
         };
         let untrusted = MockServer::start(Some(&Identity::new("other.test")), vec![report("failed", &[])]).await;

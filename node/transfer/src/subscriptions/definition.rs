@@ -104,37 +104,20 @@ impl Definition {
             }
         }
         if !transfer.dry_run {
-            self.create(api, transfer).await?;
+            self.create(api).await?;
         }
         Ok(Vec::new())
     }
 
-    async fn create(&self, api: Api<'_>, transfer: &Transfer) -> Result<(), Failure> {
-        // In one step where that is possible, so that an interrupted transfer leaves no running subscription.
-        if api.remote.capabilities().await?.is_some() {
-            let start = if self.starts_at_earliest { "earliest" } else { "now" };
-            return self.put(api, json!({ "start": start, "start_paused": true })).await;
-        }
-        self.put(api, json!({ "start": "now" })).await?;
-        if !self.starts_at_earliest {
-            return Ok(());
-        }
-        // With `earliest`, existing data would be delivered before the pause.
-        let created = api.describe(&Selection::All).await?;
-        if created.is_some_and(|created| created.positions.iter().any(|position| position.acked() > Some(0))) {
-            let id = &self.id;
-            let warning = format!("subscription {id} gets start=now, because the destination has its streams already");
-            transfer.report.warn(&warning);
-            return Ok(());
-        }
-        api.send(Method::DELETE, "", &Value::Null).await?;
-        self.put(api, json!({ "start": "earliest" })).await
-    }
-
-    async fn put(&self, api: Api<'_>, mut body: Value) -> Result<(), Failure> {
+    async fn create(&self, api: Api<'_>) -> Result<(), Failure> {
         let first = &self.streams[..self.streams.len().min(BATCH_MAX)];
-        // A description omits this value, which is not the default.
-        body["fork_start"] = "earliest".into();
+        let mut body = json!({
+            "start": if self.starts_at_earliest { "earliest" } else { "now" },
+            // In the same step, so that an interrupted transfer leaves no running subscription.
+            "start_paused": true,
+            // A description omits this value, which is not the default.
+            "fork_start": "earliest",
+        });
         for (key, value) in &self.settings {
             body[key] = value.clone();
         }
@@ -147,9 +130,6 @@ impl Definition {
         };
         body["streams"] = json!(linked);
         api.send(Method::PUT, "", &body).await?;
-        if body["start_paused"] != true {
-            api.send(Method::POST, "/pause", &json!({})).await?;
-        }
         self.link(api, linked).await
     }
 

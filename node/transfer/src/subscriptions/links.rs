@@ -1,19 +1,15 @@
 //! Changes the links of a subscription at the destination.
 
-use std::{cell::Cell, collections::BTreeMap};
+use std::cell::Cell;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use net::rt::Quantum;
 use node_model::stream::{Offset, StreamName};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{
-    Position,
-    api::{Api, is_unsupported},
-};
-use crate::{Failure, SourceStream, Transfer, client::response, server_stream::ServerStream};
+use super::{Position, api::Api};
+use crate::{Failure, client::response};
 
 /// Steps in one request. Each may cost the server a read from the object store.
 const STEPS: Quantum = Quantum::new(1..=250);
@@ -58,12 +54,8 @@ pub(super) struct Round {
 }
 
 impl Round {
-    /// `None` if the server cannot suspend links.
-    pub(super) async fn current(api: Api<'_>) -> Result<Option<Self>, Failure> {
-        match Self::post(api, &json!({})).await {
-            Err(failure) if is_unsupported(&failure) => Ok(None),
-            round => round.map(Some),
-        }
+    pub(super) async fn current(api: Api<'_>) -> Result<Self, Failure> {
+        Self::post(api, &json!({})).await
     }
 
     async fn post(api: Api<'_>, body: &Value) -> Result<Self, Failure> {
@@ -93,41 +85,7 @@ impl Round {
                 Err(failure) if failure.status() == Some(404) => return Ok(()),
                 next => return next.map(|next| self.round.set(next.round.get())),
             }
-            self.round.set(Self::post(api, &json!({})).await?.round.get());
+            self.round.set(Self::current(api).await?.round.get());
         }
     }
-}
-
-/// Moves cursors one by one, for a server that has no rounds.
-pub(super) async fn seek_all(api: Api<'_>, steps: &[Step], transfer: &Transfer) -> Result<(), Failure> {
-    let linked = api.describe(&transfer.renamed).await?;
-    let linked = linked.iter().flat_map(|described| &described.positions);
-    let current: BTreeMap<StreamName, u64> = linked.filter_map(|one| one.stream().zip(one.acked())).collect();
-    let moves = steps.iter().filter_map(|step| {
-        let (acked, current) = (step.position.as_ref()?.acked()?, *current.get(&step.stream)?);
-        (step.action == Action::Set || acked > current).then_some((&step.stream, acked, current))
-    });
-    stream::iter(moves)
-        .map(Ok)
-        .try_for_each_concurrent(transfer.jobs, |(name, acked, current)| seek(api, name, acked, current))
-        .await
-}
-
-async fn seek(api: Api<'_>, name: &StreamName, acked: u64, current: u64) -> Result<(), Failure> {
-    let Some(info) = ServerStream::new(api.remote, api.remote.stream_url(name)?)
-        .open()
-        .await?
-    else {
-        return Ok(());
-    };
-    // A seek cannot reach trimmed data. A position that is there already stays, so that its worker notices the gap.
-    if acked.max(current) < info.earliest_offset {
-        return Ok(());
-    }
-    let offset = match acked <= info.earliest_offset {
-        true => "-1".to_owned(),
-        false => acked.min(info.tail()).to_string(),
-    };
-    let body = json!({ "stream": name.path(), "offset": offset });
-    api.send(Method::POST, "/seek", &body).await.map(drop)
 }

@@ -15,9 +15,9 @@ use tokio::sync::OnceCell;
 use super::{
     Definition, Fences, Position, SubscriptionItem,
     api::{self, Api, Outline, is_denied, or_denied},
-    links::{Action, Round, Step, seek_all},
+    links::{Action, Round, Step},
 };
-use crate::{Failure, Remote, Transfer, text::counted};
+use crate::{Failure, Remote, Transfer, client::remote::found, text::counted};
 
 /// How many subscriptions of the destination are examined, to warn that they deliver copied data as new.
 const STRANGERS_MAX: usize = 100;
@@ -40,7 +40,7 @@ pub(crate) struct SubscriptionWriter<'a> {
 struct Shared {
     id: String,
     outline: Outline,
-    /// `None` if the destination cannot suspend links.
+    /// `None` in a dry run.
     round: Option<Round>,
     /// If the transfer has defined it: its earlier positions at the destination.
     replaced: Option<BTreeMap<StreamName, Position>>,
@@ -74,10 +74,7 @@ impl Shared {
         let position = self.positions.borrow().get(stream).cloned().filter(is_current);
         let (action, is_needed) = match &self.replaced {
             // Also if it is unchanged: an interrupted run may have suspended it.
-            None => (
-                Action::Release,
-                self.covers(stream) && (is_written || self.round.is_some()),
-            ),
+            None => (Action::Release, self.covers(stream)),
             Some(replaced) => {
                 let state = |position: &Position| (position.acked(), position.close_acked);
                 let wanted = state(position.as_ref()?);
@@ -190,13 +187,14 @@ impl<'a> SubscriptionWriter<'a> {
         let Some(outline) = self.api(id).outline().await? else {
             return Ok(());
         };
-        let mut round = None;
-        if !self.transfer.dry_run {
-            round = Round::current(self.api(id)).await?;
-            if round.is_none() && replaced.is_none() {
-                self.warn_of_repetition(id, "before log format 12, it has to be paused during the copy");
-            }
-        }
+        let round = match self.transfer.dry_run {
+            true => None,
+            false => match found(Round::current(self.api(id)).await)? {
+                // It has just been deleted.
+                None => return Ok(()),
+                round => round,
+            },
+        };
         let shared = Shared {
             id: id.to_owned(),
             outline,
@@ -277,10 +275,7 @@ impl<'a> SubscriptionWriter<'a> {
     }
 
     async fn conclude(&self, shared: &Shared, mut steps: Vec<Step>, failed: Vec<StreamName>) -> Result<(), Failure> {
-        let api = self.api(&shared.id);
-        let Some(round) = &shared.round else {
-            return seek_all(api, &steps, self.transfer).await;
-        };
+        let (api, round) = (self.api(&shared.id), shared.round.as_ref().expect("it is no dry run"));
         // First, because a released link gets its wake at once.
         if let Some(epoch) = shared.fence_epoch.get() {
             round.raise_fences(api, epoch).await?;
