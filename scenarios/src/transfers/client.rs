@@ -82,7 +82,7 @@ impl Client {
         // Recorded in advance, because an interruption drops this future.
         let (method, path) = (request.method(), request.uri().path());
         let is_unconditional = match path.contains("/__ds/") {
-            true => method == Method::DELETE || path.ends_with("/pause") || path.ends_with("/seek"),
+            true => method == Method::DELETE,
             false => method == Method::PUT,
         };
         let put = is_unconditional.then(|| path.to_owned());

@@ -16,7 +16,7 @@ use sim::cluster::checks::backup_history::{backup_since, check_backup_on_request
 
 use super::connection::{Connection, Server};
 use super::round::{KEPT, Kind, Round, Scope};
-use super::worker::{Worker, subscription};
+use super::worker::Worker;
 use super::{COMPLETION, COPIER, FIDELITY, INTERRUPTED, ISOLATION};
 use crate::finding::Excuse;
 use crate::liveness::Needs;
