@@ -31,8 +31,7 @@ impl StoreName {
         match (self, theirs) {
             (_, None) => DeclaredStore::Unreported,
             (_, Some(Self::Private)) => DeclaredStore::None,
-            (Self::S3(Some(ours)), Some(Self::S3(Some(theirs)))) if ours == theirs => DeclaredStore::SameName,
-            (Self::S3(Some(_)), Some(Self::S3(Some(_)))) => DeclaredStore::OtherName,
+            (Self::S3(Some(ours)), Some(Self::S3(Some(theirs)))) if ours != theirs => DeclaredStore::OtherName,
             (_, Some(Self::S3(_))) => DeclaredStore::Bucket,
         }
     }
@@ -45,11 +44,9 @@ pub enum DeclaredStore {
     Unreported,
     /// It has no S3 bucket.
     None,
-    /// It has an S3 bucket, whose name cannot be compared with this node's.
+    /// It has an S3 bucket, whose name is that of this node's or cannot be compared with it.
     Bucket,
-    /// Its S3 bucket and prefix have the names of this node's.
-    SameName,
-    /// They have other names.
+    /// Its S3 bucket or prefix has another name than this node's.
     OtherName,
 }
 
@@ -75,7 +72,7 @@ mod tests {
     #[test]
     fn names_are_compared_unless_they_come_from_variables() {
         let table = [
-            (Some(s3("streams", "prod/")), DeclaredStore::SameName),
+            (Some(s3("streams", "prod/")), DeclaredStore::Bucket),
             (Some(s3("$BUCKET", "prod")), DeclaredStore::Bucket),
             (Some(s3("streams", "test")), DeclaredStore::OtherName),
             (Some(s3("other", "prod")), DeclaredStore::OtherName),

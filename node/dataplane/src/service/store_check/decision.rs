@@ -250,7 +250,7 @@ mod tests {
             ("+V -H -H", D::Bucket, Some(true), "Ok"),
             (
                 "-V -V +H",
-                D::SameName,
+                D::Bucket,
                 Some(true),
                 "another object store than nodes 1, 2",
             ),
