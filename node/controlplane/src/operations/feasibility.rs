@@ -151,7 +151,10 @@ fn nodes_of(members: &BTreeSet<MemberId>) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node_membership::cluster::roster::{Role, testing::roster};
+    use node_membership::cluster::roster::{
+        Role,
+        testing::{RESTART, drain, remove, roster},
+    };
     use node_model::ids::GroupId;
 
     /// Assesses an order to a cluster with one letter a node: `v` voter, `l` learner, `d` drained; followed by `-` if it is
@@ -177,18 +180,6 @@ mod tests {
         assess(order, &roster, &wanted, &conditions)
     }
 
-    const RESTART: AdminRequest = AdminRequest::Restart {
-        nodes: Vec::new(),
-        version: None,
-    };
-
-    fn remove(node: u64, lost: bool) -> AdminRequest {
-        AdminRequest::Remove {
-            node: NodeId(node),
-            lost,
-        }
-    }
-
     fn transfer(node: u64) -> AdminRequest {
         AdminRequest::Transfer {
             group: GroupId(1),
@@ -205,22 +196,14 @@ mod tests {
             ("v v v l-", RESTART, "node 4 is unreachable"),
             ("v d", remove(1, false), "no active node would remain"),
             ("v l", remove(1, false), "no voter would remain"),
-            ("v l", AdminRequest::Drain { node: NodeId(1) }, "no voter would remain"),
-            (
-                "v v v l!",
-                AdminRequest::Drain { node: NodeId(1) },
-                "node 4 would have to become a voter",
-            ),
+            ("v l", drain(1), "no voter would remain"),
+            ("v v v l!", drain(1), "node 4 would have to become a voter"),
             (
                 "v v d-",
                 AdminRequest::Activate { node: NodeId(3) },
                 "become a voter, but is unreachable",
             ),
-            (
-                "v v- v",
-                AdminRequest::Drain { node: NodeId(3) },
-                "(1, 2) would have no quorum",
-            ),
+            ("v v- v", drain(3), "(1, 2) would have no quorum"),
         ];
         for (cluster, order, expected) in table {
             let error = assess_in(cluster, &order).expect_err(cluster).to_string();
@@ -233,21 +216,17 @@ mod tests {
         let table = [
             (
                 "v v v",
-                AdminRequest::Drain { node: NodeId(3) },
+                drain(3),
                 Some("from 3 to 2, so the cluster will tolerate no failure"),
             ),
             ("v v v", remove(3, false), Some("from 3 to 2")),
             ("v v v-", remove(3, true), Some("from 3 to 2")),
             ("v v v l-", remove(3, false), Some("from 3 to 2")),
             ("v v d", remove(2, false), Some("from 2 to 1")),
-            (
-                "v v v v v",
-                AdminRequest::Drain { node: NodeId(5) },
-                Some("falls from 2 to 1"),
-            ),
+            ("v v v v v", drain(5), Some("falls from 2 to 1")),
             ("v v d", RESTART, Some("writes are unavailable while a voter restarts")),
             ("v v v!", RESTART, Some("writes are unavailable while a voter restarts")),
-            ("v v v l", AdminRequest::Drain { node: NodeId(3) }, None),
+            ("v v v l", drain(3), None),
             ("v v v l", remove(4, false), None),
             ("v v v v", remove(4, false), None),
             ("v v d", remove(3, false), None),

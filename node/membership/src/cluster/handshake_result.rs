@@ -124,6 +124,8 @@ mod tests {
             bootstrap,
             ..hello.clone()
         };
+        let member = || with_record(&me, ours());
+        let other_member = || with_record(&it, ours());
         let table = [
             // this node, the other one, part of the result
             (me.clone(), it.clone(), "not bootstrapped"),
@@ -152,15 +154,11 @@ mod tests {
                 "expects node 2 to bootstrap",
             ),
             (me.clone(), Hello::of_new_node(1, 22), "both have node id 1"),
-            (me.clone(), with_record(&it, ours()), "join"),
-            (
-                Hello::of_new_node(1, 12),
-                with_record(&it, ours()),
-                "already a member of cluster",
-            ),
+            (me.clone(), other_member(), "join"),
+            (Hello::of_new_node(1, 12), other_member(), "already a member of cluster"),
             (
                 Hello::of_new_node(3, 33),
-                with_record(&it, ours()),
+                other_member(),
                 "node 3 has requested to join",
             ),
             // It takes over the number of groups.
@@ -169,38 +167,30 @@ mod tests {
                     groups: 9,
                     ..me.clone()
                 },
-                with_record(&it, ours()),
+                other_member(),
                 "join",
             ),
-            (with_record(&me, ours()), it.clone(), "accepted"),
+            (member(), it.clone(), "accepted"),
+            (member(), Hello::of_new_node(2, 23), "already a member of cluster"),
+            (member(), Hello::of_new_node(3, 33), "not a member"),
+            (member(), Hello::of_new_node(1, 12), "both have node id 1"),
+            (member(), other_member(), "accepted"),
             (
-                with_record(&me, ours()),
-                Hello::of_new_node(2, 23),
-                "already a member of cluster",
-            ),
-            (with_record(&me, ours()), Hello::of_new_node(3, 33), "not a member"),
-            (
-                with_record(&me, ours()),
-                Hello::of_new_node(1, 12),
-                "both have node id 1",
-            ),
-            (with_record(&me, ours()), with_record(&it, ours()), "accepted"),
-            (
-                with_record(&me, ours()),
+                member(),
                 with_record(&Hello::of_new_node(2, 23), ours()),
                 "already a member of cluster",
             ),
             (
-                with_record(&me, ours()),
+                member(),
                 with_record(&it, cluster(8, &[(1, 11), (2, 22)])),
                 "two clusters",
             ),
             // For members, the bootstrap node does not matter any more.
             (
-                with_record(&me, ours()),
+                member(),
                 Hello {
                     bootstrap_node_id: NodeId(2),
-                    ..with_record(&it, ours())
+                    ..other_member()
                 },
                 "accepted",
             ),

@@ -439,22 +439,13 @@ crc32c 628e713b
             data: UniqueId(data),
         };
         Identity {
-            member_id: MemberId(1),
             data: UniqueId(0xa1),
-            cluster_name: "prod".into(),
-            groups: 16,
             bootstrap: Some(BootstrapRecord {
                 cluster: UniqueId(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef),
                 members: [(MemberId(1), member(1, 0xa1)), (MemberId(2), member(2, 0xa2))].into(),
             }),
             bootstrapped: true,
-            restored: None,
-            log_format: None,
-            refill: None,
-            restore: None,
-            recovery: None,
-            restore_plan: None,
-            layout: None,
+            ..Identity::unused(NodeId(1), "prod".into(), 16)
         }
     }
 
@@ -509,32 +500,23 @@ crc32c 628e713b
 
     #[test]
     fn a_configuration_that_does_not_match_is_refused_with_advice() {
+        let check = |node, cluster, groups| golden().check(NodeId(node), cluster, groups);
+        assert_eq!(check(1, "prod", Some(16)), Ok(()));
+        assert_eq!(check(1, "prod", None), Ok(()));
         let table = [
-            (golden().check(NodeId(1), "prod", Some(16)), None),
-            (golden().check(NodeId(1), "prod", None), None),
+            (2, "prod", 16, "set `server.node_id = 1`"),
             (
-                golden().check(NodeId(2), "prod", Some(16)),
-                Some("set `server.node_id = 1`"),
+                1,
+                "test",
+                16,
+                "belongs to cluster `prod`, but the configuration specifies cluster `test`",
             ),
-            (
-                golden().check(NodeId(1), "test", Some(16)),
-                Some("belongs to cluster `prod`, but the configuration specifies cluster `test`"),
-            ),
-            (
-                golden().check(NodeId(1), "", Some(16)),
-                Some("the configuration specifies a single node"),
-            ),
-            (
-                golden().check(NodeId(1), "prod", Some(8)),
-                Some("set `cluster.groups = 16`"),
-            ),
+            (1, "", 16, "the configuration specifies a single node"),
+            (1, "prod", 8, "set `cluster.groups = 16`"),
         ];
-        for (checked, expected) in table {
-            match (checked, expected) {
-                (Ok(()), None) => {}
-                (Err(error), Some(expected)) => assert!(error.to_string().contains(expected), "{error}"),
-                (checked, expected) => panic!("{checked:?}, expected {expected:?}"),
-            }
+        for (node, cluster, groups, expected) in table {
+            let error = check(node, cluster, Some(groups)).expect_err(expected);
+            assert!(error.to_string().contains(expected), "{error}");
         }
     }
 

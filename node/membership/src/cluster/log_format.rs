@@ -72,30 +72,20 @@ mod tests {
         LogFormats { supported, agreed }
     }
 
+    /// Updates the agreement of node 1 of three.
+    fn update(agreement: &mut FormatAgreement) -> Option<u8> {
+        agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter())
+    }
+
     #[test]
     fn a_format_is_agreed_on_when_every_member_reads_it() {
         let mut agreement = FormatAgreement::new(4, None);
-        assert_eq!(
-            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
-            None,
-            "no other member is known"
-        );
+        assert_eq!(update(&mut agreement), None, "no other member is known");
         agreement.note(MemberId(2), formats(4, 0));
-        assert_eq!(
-            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
-            None,
-            "node 3 is not known"
-        );
+        assert_eq!(update(&mut agreement), None, "node 3 is not known");
         agreement.note(MemberId(3), formats(3, 0));
-        assert_eq!(
-            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
-            Some(3)
-        );
-        assert_eq!(
-            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
-            None,
-            "it was agreed on before"
-        );
+        assert_eq!(update(&mut agreement), Some(3));
+        assert_eq!(update(&mut agreement), None, "it was agreed on before");
         assert_eq!(agreement.mine(), formats(4, 3));
     }
 
@@ -111,11 +101,7 @@ mod tests {
     fn a_restarted_member_learns_the_agreed_format_from_others() {
         let mut agreement = FormatAgreement::new(4, None);
         assert!(agreement.note(MemberId(2), formats(4, 4)));
-        assert_eq!(
-            agreement.update(MemberId(1), [1, 2, 3].map(MemberId).into_iter()),
-            Some(4),
-            "it is stored"
-        );
+        assert_eq!(update(&mut agreement), Some(4), "it is stored");
         assert_eq!(agreement.mine().agreed, 4);
         assert!(
             !agreement.note(MemberId(3), formats(3, 3)),

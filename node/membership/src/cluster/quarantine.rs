@@ -208,22 +208,14 @@ mod tests {
             (MemberId(number), Member { address, data })
         };
         Identity {
-            member_id: MemberId(1),
             data: UniqueId(1),
-            cluster_name: "prod".into(),
-            groups: 4,
             bootstrap: Some(BootstrapRecord {
                 cluster: UniqueId(7),
                 members: (1..=members).map(record).collect::<BTreeMap<_, _>>(),
             }),
             bootstrapped: true,
-            restored: None,
             log_format: Some(5),
-            refill: None,
-            restore: None,
-            recovery: None,
-            restore_plan: None,
-            layout: None,
+            ..Identity::unused(NodeId(1), "prod".into(), 4)
         }
     }
 

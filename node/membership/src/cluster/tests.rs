@@ -30,6 +30,8 @@ use super::{BootstrapError, ClusterMembership, GroupBootstrap, IdentityError, Jo
 use crate::identity::{Exclusion, RestorePlan, RestoredCluster, UniqueId};
 use crate::peer::{Handler, HandshakePolicy, NotExecuted, PeerOptions, PeerState, Peers, Reply};
 
+type Change = fn(&mut MembershipSettings);
+
 const GROUPS: u32 = 3;
 
 /// Groups that store their first members only. Like a disk, they survive a restart of the node.
@@ -218,6 +220,20 @@ impl Drop for Node {
 }
 
 impl Host {
+    fn new(settings: MembershipSettings) -> Host {
+        Host {
+            settings,
+            checks_for_original: true,
+            disk: MemoryDisk::new(),
+            groups: Groups::default(),
+        }
+    }
+
+    /// Opens its directory without starting the node.
+    async fn open(&self) -> Result<ClusterMembership, IdentityError> {
+        ClusterMembership::open(Arc::new(self.disk.clone()), self.settings.clone()).await
+    }
+
     /// Starts the node with a disk that fails after some operations.
     async fn start_with_failing_disk(&self, operations: usize) -> Result<Node, IdentityError> {
         let disk_operations_left = Arc::new(AtomicUsize::new(operations));
@@ -273,12 +289,7 @@ impl Host {
 
     /// The same node with an empty disk.
     fn with_empty_disk(&self) -> Host {
-        Host {
-            settings: self.settings.clone(),
-            checks_for_original: true,
-            disk: MemoryDisk::new(),
-            groups: Groups::default(),
-        }
+        Host::new(self.settings.clone())
     }
 }
 
@@ -303,8 +314,8 @@ async fn hosts() -> [Host; 3] {
         held.push(listener);
     }
     drop(held);
-    [1, 2, 3].map(|node_id: u64| Host {
-        settings: MembershipSettings {
+    [1, 2, 3].map(|node_id: u64| {
+        Host::new(MembershipSettings {
             node_id: NodeId(node_id),
             advertise: addresses[node_id as usize - 1].clone(),
             groups: Some(GROUPS),
@@ -318,10 +329,7 @@ async fn hosts() -> [Host; 3] {
             access: node_policy::config::AccessMode::Local,
             is_adding_secret: false,
             shared: Default::default(),
-        },
-        checks_for_original: true,
-        disk: MemoryDisk::new(),
-        groups: Groups::default(),
+        })
     })
 }
 
@@ -394,11 +402,7 @@ fn restarted_nodes_are_in_the_same_cluster() {
         let hosts = hosts().await;
         let mut before = None;
         for _ in 0..3 {
-            let mut nodes = Vec::new();
-            for host in &hosts {
-                nodes.push(host.start().await);
-            }
-            assert_bootstrapped(&hosts, &mut nodes).await;
+            let nodes = bootstrapped(&hosts).await;
             assert!(before.is_none() || before == nodes[0].cluster());
             before = nodes[0].cluster();
         }
@@ -434,8 +438,7 @@ fn a_crashed_node_whose_tasks_still_run_is_not_taken_for_a_running_one() {
     run(async {
         let hosts = hosts().await;
         let nodes = bootstrapped(&hosts).await;
-        let restarted = ClusterMembership::open(Arc::new(hosts[0].disk.clone()), hosts[0].settings.clone());
-        let restarted = restarted.await.unwrap();
+        let restarted = hosts[0].open().await.unwrap();
         let error = restarted.check_before_opening().await.unwrap_err();
         assert!(error.to_string().contains("already running"), "{error}");
         nodes[0].disconnect();
@@ -469,11 +472,7 @@ fn a_member_that_lost_its_disk_waits_and_is_refused() {
     for lost in 0..3 {
         run(async {
             let hosts = hosts().await;
-            let mut nodes = Vec::new();
-            for host in &hosts {
-                nodes.push(host.start().await);
-            }
-            assert_bootstrapped(&hosts, &mut nodes).await;
+            let mut nodes = bootstrapped(&hosts).await;
             drop(nodes.remove(lost));
 
             let empty = hosts[lost].with_empty_disk();
@@ -535,8 +534,7 @@ fn a_node_with_corrupt_data_finds_members_that_have_moved() {
     run(async {
         let [first, second, corrupt] = moved_hosts().await;
         let _members = [first.start().await, second.start().await];
-        let opening = ClusterMembership::open(Arc::new(corrupt.disk), corrupt.settings);
-        let membership = opening.await.unwrap();
+        let membership = corrupt.open().await.unwrap();
         let peers = membership.start_peers(PeerOptions::default(), &RngSource::from_seed(3));
         let found = until("both are connected", || {
             let status = peers.status();
@@ -553,12 +551,7 @@ fn a_node_with_corrupt_data_finds_members_that_have_moved() {
 fn a_single_node_keeps_its_cluster_across_restarts() {
     run(async {
         let settings = MembershipSettings::alone(NodeId(1), hosts().await[0].settings.advertise.clone());
-        let host = Host {
-            settings,
-            checks_for_original: true,
-            disk: MemoryDisk::new(),
-            groups: Groups::default(),
-        };
+        let host = Host::new(settings);
         let mut clusters = Vec::new();
         for _ in 0..2 {
             let mut node = host.start().await;
@@ -577,42 +570,19 @@ fn a_single_node_keeps_its_cluster_across_restarts() {
 fn a_directory_of_another_node_cluster_or_size_is_refused() {
     run(async {
         let hosts = hosts().await;
-        let mut nodes = Vec::new();
-        for host in &hosts {
-            nodes.push(host.start().await);
-        }
-        assert_bootstrapped(&hosts, &mut nodes).await;
-        let host = &hosts[0];
-        let configured = host.settings.clone();
-        let table = [
+        let _nodes = bootstrapped(&hosts).await;
+        let table: [(Change, &str); 3] = [
             (
-                MembershipSettings {
-                    node_id: NodeId(2),
-                    ..configured.clone()
-                },
+                |it| it.node_id = NodeId(2),
                 "belongs to node 1, but the configuration specifies node 2",
             ),
-            (
-                MembershipSettings {
-                    cluster_name: "test".into(),
-                    ..configured.clone()
-                },
-                "belongs to cluster `prod`",
-            ),
-            (
-                MembershipSettings {
-                    groups: Some(8),
-                    ..configured
-                },
-                "was created with 3 groups",
-            ),
+            (|it| it.cluster_name = "test".into(), "belongs to cluster `prod`"),
+            (|it| it.groups = Some(8), "was created with 3 groups"),
         ];
-        for (settings, expected) in table {
-            let error = ClusterMembership::open(Arc::new(host.disk.clone()), settings)
-                .await
-                .err()
-                .unwrap()
-                .to_string();
+        for (change, expected) in table {
+            let mut host = hosts[0].clone();
+            change(&mut host.settings);
+            let error = host.open().await.err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
         }
     });
@@ -828,15 +798,8 @@ fn a_corrupt_record_of_starts_is_not_taken_for_an_empty_one() {
 fn a_peer_is_rejected_before_the_start_before_the_bootstrap_and_after_its_own_restart() {
     run(async {
         let hosts = hosts().await;
-        let open = async |host: Host| {
-            ClusterMembership::open(Arc::new(host.disk), host.settings)
-                .await
-                .unwrap()
-        };
-        let (one, two) = (
-            open(hosts[0].with_empty_disk()).await,
-            open(hosts[1].with_empty_disk()).await,
-        );
+        let one = hosts[0].with_empty_disk().open().await.unwrap();
+        let two = hosts[1].with_empty_disk().open().await.unwrap();
         let refusal = async |by: &ClusterMembership, of: &ClusterMembership| {
             by.admit(&of.hello(), &of.extension(None)).await.unwrap_err().reason
         };
@@ -875,13 +838,9 @@ fn a_restore_is_rejected_in_the_directory_of_a_member_and_beside_a_running_clust
         assert!(matches!(in_use, Err(BootstrapError::InUse { cluster: of }) if of == cluster));
 
         let empty = hosts[0].with_empty_disk();
-        let prepared = ClusterMembership::open(Arc::new(empty.disk.clone()), empty.settings.clone());
-        prepared
-            .await
-            .unwrap()
-            .restore(restored, RestorePlan::default())
-            .await
-            .unwrap();
+        let prepared = empty.open().await.unwrap();
+        prepared.restore(restored, RestorePlan::default()).await.unwrap();
+        drop(prepared);
         let error = empty.start().await.joined().await.unwrap_err();
         assert!(
             matches!(error, BootstrapError::Identity(IdentityError::Rejected(_))),
@@ -924,8 +883,7 @@ fn an_exclusion_disables_the_directory_unless_the_node_was_removed() {
         for is_joining in [false, true] {
             run(async {
                 let [host, ..] = hosts().await;
-                let open = || ClusterMembership::open(Arc::new(host.disk.clone()), host.settings.clone());
-                let membership = open().await.unwrap();
+                let membership = host.open().await.unwrap();
                 membership.persist().await.unwrap();
                 membership.exclude(exclusion);
                 if is_joining {
@@ -935,7 +893,7 @@ fn an_exclusion_disables_the_directory_unless_the_node_was_removed() {
                 } else {
                     membership.wait_for_exclusion().await;
                 }
-                let is_stopped = matches!(open().await, Err(IdentityError::Stopped(_)));
+                let is_stopped = matches!(host.open().await, Err(IdentityError::Stopped(_)));
                 assert_eq!(is_stopped, is_disabled, "{exclusion:?}, joining: {is_joining}");
             });
         }

@@ -27,8 +27,8 @@ use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
 use super::{
-    BULK, ConnectError, Handler, HandshakePolicy, HandshakeRefusal, MAGIC, Message, NotExecuted, PeerErrorKind,
-    PeerOptions, PeerState, Peers, Reply,
+    BULK, ConnectError, Handler, HandshakePolicy, HandshakeRefusal, MAGIC, Message, NotExecuted, PeerError,
+    PeerErrorKind, PeerOptions, PeerState, Peers, Reply,
     frame::{FrameType, HEADER_BYTES},
     handshake::{self, Purpose, Welcome},
     link::Link,
@@ -86,6 +86,12 @@ struct TestHandler {
     hanging: Arc<AtomicUsize>,
 }
 
+impl TestHandler {
+    fn hanging(&self) -> usize {
+        self.hanging.load(Ordering::SeqCst)
+    }
+}
+
 /// Counts the futures that hang, until they are dropped.
 struct Hanging(Arc<AtomicUsize>);
 
@@ -128,6 +134,17 @@ struct TestNode {
     address: String,
     handler: Arc<TestHandler>,
     accepting: rt::JoinHandle<()>,
+}
+
+impl TestNode {
+    /// Calls node 2.
+    async fn call(&self, kind: u8, parts: Vec<Bytes>) -> Result<Bytes, PeerError> {
+        self.call_within(kind, parts, LONG).await
+    }
+
+    async fn call_within(&self, kind: u8, parts: Vec<Bytes>, deadline: Duration) -> Result<Bytes, PeerError> {
+        self.peers.call(MemberId(2), kind, GroupId(0), parts, deadline).await
+    }
 }
 
 impl Drop for TestNode {
@@ -185,14 +202,32 @@ fn quick() -> PeerOptions {
 }
 
 async fn node(node_id: u64) -> TestNode {
-    start_node("prod", node_id, "127.0.0.1:0", quick()).await
+    node_with(node_id, quick()).await
+}
+
+async fn node_with(node_id: u64, options: PeerOptions) -> TestNode {
+    start_node("prod", node_id, "127.0.0.1:0", options).await
 }
 
 /// Two nodes, of which the first connects to the second.
 async fn pair() -> (TestNode, TestNode) {
-    let (one, two) = (node(1).await, node(2).await);
+    pair_with(quick(), quick()).await
+}
+
+async fn pair_with(first: PeerOptions, second: PeerOptions) -> (TestNode, TestNode) {
+    let (one, two) = (node_with(1, first).await, node_with(2, second).await);
     one.peers.set_address(MemberId(2), &two.address);
     (one, two)
+}
+
+/// Starts a call that is never answered, and waits until it has arrived.
+async fn hanging_call(one: &TestNode, two: &TestNode) -> rt::JoinHandle<Result<Bytes, PeerError>> {
+    let peers = one.peers.clone();
+    let hanging = rt::spawn("call", async move {
+        peers.call(MemberId(2), HANG, GroupId(0), text("x"), LONG).await
+    });
+    until("the call arrives", || two.handler.hanging() == 1).await;
+    hanging
 }
 
 async fn until(what: &str, condition: impl Fn() -> bool) {
@@ -255,10 +290,7 @@ fn the_status_shows_the_last_answer_and_the_round_trip_time_of_urgent_calls() {
         let (one, _two) = pair().await;
         let status = || one.peers.status().remove(0);
         assert_eq!((status().round_trip_us, status().last_answer_ms), (None, None));
-        one.peers
-            .call(MemberId(2), SLOW_ECHO, GroupId(0), text("slow"), LONG)
-            .await
-            .unwrap();
+        one.call(SLOW_ECHO, text("slow")).await.unwrap();
         assert_eq!(status().round_trip_us, None, "it may have waited for a disk");
         assert!(status().last_answer_ms.is_some());
         one.peers
@@ -300,12 +332,7 @@ fn requests_of_a_class_reach_the_handler_in_order() {
     run(async {
         let (one, two) = pair().await;
         let notes: Vec<_> = (0..2000_u32).map(|at| Bytes::from(at.to_string())).collect();
-        join_all(
-            notes
-                .iter()
-                .map(|note| one.peers.call(MemberId(2), NOTE, GroupId(0), vec![note.clone()], LONG)),
-        )
-        .await;
+        join_all(notes.iter().map(|note| one.call(NOTE, vec![note.clone()]))).await;
         assert_eq!(*two.handler.noted.lock().unwrap(), notes);
     });
 }
@@ -338,12 +365,11 @@ fn after_a_deadline_the_request_may_have_been_executed() {
     run(async {
         let (one, two) = pair().await;
         let error = one
-            .peers
-            .call(MemberId(2), HANG, GroupId(0), text("x"), Duration::from_millis(200))
+            .call_within(HANG, text("x"), Duration::from_millis(200))
             .await
             .unwrap_err();
         assert_eq!((error.sent, error.kind), (true, PeerErrorKind::Deadline));
-        assert_eq!(two.handler.hanging.load(Ordering::SeqCst), 1);
+        assert_eq!(two.handler.hanging(), 1);
         assert_eq!(one.peers.status()[0].waiting, 0);
     });
 }
@@ -352,11 +378,7 @@ fn after_a_deadline_the_request_may_have_been_executed() {
 fn a_request_that_the_handler_refuses_was_not_executed() {
     run(async {
         let (one, _two) = pair().await;
-        let error = one
-            .peers
-            .call(MemberId(2), REFUSE, GroupId(0), text("x"), LONG)
-            .await
-            .unwrap_err();
+        let error = one.call(REFUSE, text("x")).await.unwrap_err();
         assert_eq!(
             (error.sent, error.kind),
             (false, PeerErrorKind::NotExecuted("unknown request".into()))
@@ -368,31 +390,18 @@ fn a_request_that_the_handler_refuses_was_not_executed() {
 fn a_lost_connection_fails_its_calls_at_once_and_is_opened_again() {
     run(async {
         let (one, two) = pair().await;
-        let calls = one.peers.clone();
-        let hanging = rt::spawn("call", async move {
-            calls.call(MemberId(2), HANG, GroupId(0), text("x"), LONG).await
-        });
-        until("the call arrives", || two.handler.hanging.load(Ordering::SeqCst) == 1).await;
+        let hanging = hanging_call(&one, &two).await;
         let address = two.address.clone();
         let handler = two.handler.clone();
         drop(two);
         let error = hanging.await.unwrap().unwrap_err();
         assert!(error.sent && matches!(error.kind, PeerErrorKind::Lost(_)), "{error:?}");
-        until("the handler's future is dropped", || {
-            handler.hanging.load(Ordering::SeqCst) == 0
-        })
-        .await;
+        until("the handler's future is dropped", || handler.hanging() == 0).await;
 
         until("the loss is noticed", || state(&one, 2) == PeerState::Unreachable).await;
         let again = start_node("prod", 2, &address, quick()).await;
         until("it is connected again", || state(&one, 2) == PeerState::Connected).await;
-        assert_eq!(
-            one.peers
-                .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
-                .await
-                .unwrap(),
-            "1 0 x"
-        );
+        assert_eq!(one.call(ECHO, text("x")).await.unwrap(), "1 0 x");
         drop(again);
     });
 }
@@ -401,10 +410,7 @@ fn a_lost_connection_fails_its_calls_at_once_and_is_opened_again() {
 fn a_peer_that_moves_is_followed() {
     run(async {
         let (one, two) = pair().await;
-        one.peers
-            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
-            .await
-            .unwrap();
+        one.call(ECHO, text("x")).await.unwrap();
         drop(two);
         // At another port, which node 1 learns only from node 2 itself.
         let moved = node(2).await;
@@ -423,11 +429,7 @@ fn nodes_of_other_clusters_are_refused_by_either_side_and_the_status_says_why() 
         let other = start_node("test", 2, "127.0.0.1:0", quick()).await;
         one.peers.set_address(MemberId(2), &other.address);
         until("it is refused", || state(&one, 2) == PeerState::Unreachable).await;
-        let error = one
-            .peers
-            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
-            .await
-            .unwrap_err();
+        let error = one.call(ECHO, text("x")).await.unwrap_err();
         assert_eq!(
             (error.sent, error.kind),
             (false, PeerErrorKind::NotConnected("of another cluster".into()))
@@ -495,23 +497,29 @@ where
     address
 }
 
+/// Node 1, connected to a peer that neither reads nor writes after its introduction.
+async fn node_with_silent_peer(options: PeerOptions) -> TestNode {
+    let address = faulty_peer(|frames| async move {
+        let _frames = frames;
+        std::future::pending().await
+    })
+    .await;
+    let one = node_with(1, options).await;
+    one.peers.set_address(MemberId(2), &address);
+    until("connected", || state(&one, 2) == PeerState::Connected).await;
+    one
+}
+
 #[test]
 fn a_peer_that_does_not_read_holds_no_more_memory_than_the_bound() {
     run(async {
-        let address = faulty_peer(|frames| async move {
-            let _frames = frames;
-            std::future::pending().await
-        })
-        .await;
         // Without pings, so that only the bound ends the test.
         let options = PeerOptions {
             queue_bytes_max: 1 << 20,
             ping_every: LONG,
             ..quick()
         };
-        let one = start_node("prod", 1, "127.0.0.1:0", options).await;
-        one.peers.set_address(MemberId(2), &address);
-        until("connected", || state(&one, 2) == PeerState::Connected).await;
+        let one = node_with_silent_peer(options).await;
         let body = Bytes::from(vec![0; 100_000]);
         // Slowly enough for the socket to take what it can, and enough to fill all buffers of the operating system.
         let mut calls = Vec::new();
@@ -529,18 +537,13 @@ fn a_peer_that_does_not_read_holds_no_more_memory_than_the_bound() {
         let queued = one.peers.status()[0].queued_bytes;
         assert!((900_000..=1 << 20).contains(&queued), "{queued}");
         let errors: Vec<_> = join_all(calls).await.into_iter().map(Result::unwrap).collect();
-        let overloaded = errors
-            .iter()
-            .filter(|error| (error.sent, &error.kind) == (false, &PeerErrorKind::Overloaded))
-            .count();
-        let unsent = errors
-            .iter()
-            .filter(|error| (error.sent, &error.kind) == (false, &PeerErrorKind::Deadline))
-            .count();
-        let sent = errors
-            .iter()
-            .filter(|error| (error.sent, &error.kind) == (true, &PeerErrorKind::Deadline))
-            .count();
+        let count = |sent: bool, kind: &PeerErrorKind| {
+            let matching = errors.iter().filter(|error| error.sent == sent && error.kind == *kind);
+            matching.count()
+        };
+        let overloaded = count(false, &PeerErrorKind::Overloaded);
+        let unsent = count(false, &PeerErrorKind::Deadline);
+        let sent = count(true, &PeerErrorKind::Deadline);
         assert!(overloaded > 0 && unsent > 0 && sent > 0, "{overloaded} {unsent} {sent}");
         assert_eq!(overloaded + unsent + sent, 200);
         assert_eq!(
@@ -553,19 +556,8 @@ fn a_peer_that_does_not_read_holds_no_more_memory_than_the_bound() {
 #[test]
 fn a_connection_to_a_silent_peer_is_given_up() {
     run(async {
-        let address = faulty_peer(|frames| async move {
-            let _frames = frames;
-            std::future::pending().await
-        })
-        .await;
-        let one = node(1).await;
-        one.peers.set_address(MemberId(2), &address);
-        until("connected", || state(&one, 2) == PeerState::Connected).await;
-        let error = one
-            .peers
-            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
-            .await
-            .unwrap_err();
+        let one = node_with_silent_peer(quick()).await;
+        let error = one.call(ECHO, text("x")).await.unwrap_err();
         assert_eq!(
             (error.sent, error.kind),
             (true, PeerErrorKind::Lost("keepalive timed out".into()))
@@ -583,13 +575,7 @@ fn an_idle_connection_stays_open() {
         .await;
         until("connected", || state(&one, 2) == PeerState::Connected).await;
         rt::sleep(quick().ping_every * 20).await;
-        assert_eq!(
-            one.peers
-                .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
-                .await
-                .unwrap(),
-            "1 0 x"
-        );
+        assert_eq!(one.call(ECHO, text("x")).await.unwrap(), "1 0 x");
         assert!(one.peers.status()[0].calls_us);
     });
 }
@@ -608,16 +594,11 @@ fn invalid_answers_end_the_connection() {
                 std::future::pending().await
             })
             .await;
-            let one = start_node(
-                "prod",
-                1,
-                "127.0.0.1:0",
-                PeerOptions {
-                    ping_every: LONG,
-                    ..quick()
-                },
-            )
-            .await;
+            let options = PeerOptions {
+                ping_every: LONG,
+                ..quick()
+            };
+            let one = node_with(1, options).await;
             one.peers.set_address(MemberId(2), &address);
             until("given up", || one.peers.status()[0].reason.is_some()).await;
         }
@@ -627,70 +608,40 @@ fn invalid_answers_end_the_connection() {
 #[test]
 fn too_many_requests_of_one_peer_are_refused() {
     run(async {
-        let one = node(1).await;
-        let two = start_node(
-            "prod",
-            2,
-            "127.0.0.1:0",
-            PeerOptions {
-                serving_calls_max: 3,
-                ..quick()
-            },
-        )
-        .await;
-        one.peers.set_address(MemberId(2), &two.address);
+        let options = PeerOptions {
+            serving_calls_max: 3,
+            ..quick()
+        };
+        let (one, _two) = pair_with(quick(), options).await;
         let wait = Duration::from_millis(300);
-        let answers = join_all((0..5).map(|_| one.peers.call(MemberId(2), HANG, GroupId(0), text("x"), wait))).await;
+        let answers = join_all((0..5).map(|_| one.call_within(HANG, text("x"), wait))).await;
         let undone = answers
             .iter()
             .filter(|answer| !answer.as_ref().unwrap_err().sent)
             .count();
         assert_eq!(undone, 2, "{answers:?}");
         // Bulk requests have bounds of their own.
-        assert_eq!(
-            one.peers
-                .call(MemberId(2), SLOW_ECHO, GroupId(0), text("x"), LONG)
-                .await
-                .unwrap(),
-            "x"
-        );
+        assert_eq!(one.call(SLOW_ECHO, text("x")).await.unwrap(), "x");
     });
 }
 
 #[test]
 fn short_requests_are_served_while_long_ones_reach_their_bound() {
     run(async {
-        let one = node(1).await;
         let serving_bytes_max = 5000;
         let options = PeerOptions {
             serving_bytes_max,
             ..quick()
         };
-        let two = start_node("prod", 2, "127.0.0.1:0", options).await;
-        one.peers.set_address(MemberId(2), &two.address);
+        let (one, two) = pair_with(quick(), options).await;
         let long = || vec![Bytes::from(vec![0; 2 * serving_bytes_max])];
         // A single request that exceeds the bound is served.
-        let hangs = one
-            .peers
-            .call(MemberId(2), HANG, GroupId(0), long(), Duration::from_millis(500));
+        let hangs = one.call_within(HANG, long(), Duration::from_millis(500));
         let others = async {
-            until("the long request is running", || {
-                two.handler.hanging.load(Ordering::SeqCst) == 1
-            })
-            .await;
-            let refused = one
-                .peers
-                .call(MemberId(2), ECHO, GroupId(0), long(), LONG)
-                .await
-                .unwrap_err();
+            until("the long request is running", || two.handler.hanging() == 1).await;
+            let refused = one.call(ECHO, long()).await.unwrap_err();
             assert!(!refused.sent, "{refused}");
-            assert_eq!(
-                one.peers
-                    .call(MemberId(2), ECHO, GroupId(0), text("heartbeat"), LONG)
-                    .await
-                    .unwrap(),
-                "1 0 heartbeat"
-            );
+            assert_eq!(one.call(ECHO, text("heartbeat")).await.unwrap(), "1 0 heartbeat");
         };
         let (hung, ()) = futures_util::future::join(hangs, others).await;
         assert_eq!(hung.unwrap_err().kind, PeerErrorKind::Deadline);
@@ -700,30 +651,19 @@ fn short_requests_are_served_while_long_ones_reach_their_bound() {
 #[test]
 fn calls_beyond_the_bound_are_not_sent() {
     run(async {
-        let two = node(2).await;
-        let one = start_node(
-            "prod",
-            1,
-            "127.0.0.1:0",
-            PeerOptions {
-                calls_max: 3,
-                ..quick()
-            },
-        )
-        .await;
-        one.peers.set_address(MemberId(2), &two.address);
+        let options = PeerOptions {
+            calls_max: 3,
+            ..quick()
+        };
+        let (one, _two) = pair_with(options, quick()).await;
         let wait = Duration::from_millis(300);
-        let answers = join_all((0..5).map(|_| one.peers.call(MemberId(2), HANG, GroupId(0), text("x"), wait))).await;
+        let answers = join_all((0..5).map(|_| one.call_within(HANG, text("x"), wait))).await;
         let overloaded = answers
             .iter()
             .filter(|answer| answer.as_ref().unwrap_err().kind == PeerErrorKind::Overloaded)
             .count();
         assert_eq!(overloaded, 2);
-        let error = one
-            .peers
-            .call(MemberId(2), ECHO, GroupId(0), vec![Bytes::from(vec![0; 9 << 20])], LONG)
-            .await
-            .unwrap_err();
+        let error = one.call(ECHO, vec![Bytes::from(vec![0; 9 << 20])]).await.unwrap_err();
         assert_eq!((error.sent, error.kind), (false, PeerErrorKind::TooLarge(9 << 20)));
     });
 }
@@ -737,13 +677,11 @@ fn long_polls_have_their_own_bound_and_crowd_out_nothing() {
             long_polls_max,
             ..quick()
         };
-        let one = start_node("prod", 1, "127.0.0.1:0", options(6)).await;
-        let two = start_node("prod", 2, "127.0.0.1:0", options(5)).await;
-        one.peers.set_address(MemberId(2), &two.address);
-        let call = |kind, wait| one.peers.call(MemberId(2), kind, GroupId(0), text("x"), wait);
+        let (one, two) = pair_with(options(6), options(5)).await;
+        let call = |kind, wait| one.call_within(kind, text("x"), wait);
         let polls = join_all((0..7).map(|_| call(LONG_POLL, Duration::from_millis(500))));
         let others = async {
-            until("five are held", || two.handler.hanging.load(Ordering::SeqCst) == 5).await;
+            until("five are held", || two.handler.hanging() == 5).await;
             assert_eq!(call(ECHO, LONG).await.unwrap(), "1 0 x");
             assert_eq!(call(SLOW_ECHO, LONG).await.unwrap(), "x");
         };
@@ -780,24 +718,13 @@ fn a_new_connection_of_a_peer_ends_its_earlier_one() {
 fn a_shutdown_ends_all_connections_at_once() {
     run(async {
         let (one, two) = pair().await;
-        let calls = one.peers.clone();
-        let hanging = rt::spawn("call", async move {
-            calls.call(MemberId(2), HANG, GroupId(0), text("x"), LONG).await
-        });
-        until("the call arrives", || two.handler.hanging.load(Ordering::SeqCst) == 1).await;
+        let hanging = hanging_call(&one, &two).await;
         one.peers.shutdown();
         let error = hanging.await.unwrap().unwrap_err();
         assert_eq!((error.sent, error.kind), (true, PeerErrorKind::Closed));
-        let error = one
-            .peers
-            .call(MemberId(2), ECHO, GroupId(0), text("x"), LONG)
-            .await
-            .unwrap_err();
+        let error = one.call(ECHO, text("x")).await.unwrap_err();
         assert_eq!((error.sent, error.kind), (false, PeerErrorKind::Closed));
-        until("the other side sees it", || {
-            two.handler.hanging.load(Ordering::SeqCst) == 0
-        })
-        .await;
+        until("the other side sees it", || two.handler.hanging() == 0).await;
         assert!(one.peers.known().is_empty());
     });
 }
@@ -1020,7 +947,7 @@ fn a_tls_handshake_that_stalls_times_out_without_a_fallback_to_plaintext() {
             encryption: Some(Arc::new(Stalling)),
             ..quick()
         };
-        let (one, two) = (start_node("prod", 1, "127.0.0.1:0", options).await, node(2).await);
+        let (one, two) = (node_with(1, options).await, node(2).await);
         let fetched = one.peers.fetch_hello(&two.address).await;
         assert!(matches!(fetched, Err(ConnectError::TlsTimeout)), "{fetched:?}");
     });

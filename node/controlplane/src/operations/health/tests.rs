@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 
 use crate::admin_api::{DiskCondition, OutageScope, PlacementReport};
-use node_membership::cluster::roster::{AdminRequest, Move, MoveReason, OperationState, Role, Roster, testing::roster};
+use node_membership::cluster::roster::{
+    Move, MoveReason, OperationState, Role, Roster,
+    testing::{RESTART, remove, roster},
+};
 use node_model::ids::{MemberId, NodeId};
 
 use super::{
@@ -195,11 +198,7 @@ fn a_configured_node_is_missed_unless_it_has_joined_or_was_removed() {
     (routes.members, routes.vacant) = (3, ["old:1".to_owned()].into());
     assert!(cluster.health().is_healthy, "node 4 may have changed its address");
 
-    let (node, lost) = (NodeId(4), true);
-    cluster
-        .roster
-        .order(AdminRequest::Remove { node, lost }, None, 1)
-        .unwrap();
+    cluster.roster.order(remove(4, true), None, 1).unwrap();
     assert_eq!(
         cluster.health().problems,
         ["operation 1 (remove 4 --lost) is not finished"]
@@ -219,11 +218,7 @@ fn a_configured_node_is_missed_unless_it_has_joined_or_was_removed() {
 #[test]
 fn other_problems_leave_the_tolerance_unchanged() {
     let restart = |it: &mut Cluster| {
-        let order = AdminRequest::Restart {
-            nodes: Vec::new(),
-            version: None,
-        };
-        it.roster.order(order, None, 1).unwrap();
+        it.roster.order(RESTART, None, 1).unwrap();
     };
     let table: [(Change, &str); 5] = [
         (|it| it.stop(4), "node 4 is unreachable"),

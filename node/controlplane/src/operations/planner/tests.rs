@@ -6,7 +6,7 @@ use std::time::Duration;
 use net::rng::{RngSource, RngStream};
 use node_membership::cluster::roster::{
     AdminRequest, JoiningNode, MoveReason, OperationState, Role, Roster,
-    testing::{joining_node, roster},
+    testing::{drain, joining_node, remove, roster},
 };
 use node_membership::identity::Profile;
 use node_model::ids::{GroupId, MemberId, NodeId};
@@ -185,15 +185,6 @@ impl Model {
         assert!(leads.values().all(|count| *count <= fair), "{leads:?}");
         assert!(!self.roster.placement.as_ref().unwrap().is_balancing);
     }
-}
-
-fn remove(node: u64, lost: bool) -> AdminRequest {
-    let node = NodeId(node);
-    AdminRequest::Remove { node, lost }
-}
-
-fn drain(node: u64) -> AdminRequest {
-    AdminRequest::Drain { node: NodeId(node) }
 }
 
 fn move_of(group: u32, from: u64, to: u64) -> AdminRequest {

@@ -370,7 +370,7 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    use super::testing::{joining_node, roster};
+    use super::testing::{drain, joining_node, remove, roster};
     use super::*;
 
     #[test]
@@ -434,21 +434,9 @@ mod tests {
         let before = roster(3);
         for (order, new) in [
             (AdminRequest::Replace { node: NodeId(3) }, joining_node(99)),
-            (
-                AdminRequest::Remove {
-                    node: NodeId(3),
-                    lost: false,
-                },
-                None,
-            ),
-            (
-                AdminRequest::Remove {
-                    node: NodeId(3),
-                    lost: true,
-                },
-                None,
-            ),
-            (AdminRequest::Drain { node: NodeId(3) }, None),
+            (remove(3, false), None),
+            (remove(3, true), None),
+            (drain(3), None),
             (AdminRequest::Add { node: NodeId(4) }, joining_node(99)),
         ] {
             let mut roster = before.clone();
@@ -468,16 +456,7 @@ mod tests {
     #[test]
     fn a_node_that_leaves_is_a_member_until_the_groups_have_let_it_go() {
         let mut roster = roster(3);
-        let operation = roster
-            .order(
-                AdminRequest::Remove {
-                    node: NodeId(1),
-                    lost: false,
-                },
-                None,
-                1,
-            )
-            .unwrap();
+        let operation = roster.order(remove(1, false), None, 1).unwrap();
         assert!(roster.record().members.contains_key(&MemberId(1)));
         assert_eq!(
             roster.wanted(false).1.keys().copied().collect::<Vec<_>>(),
@@ -498,36 +477,10 @@ mod tests {
         let mut three = roster(3);
         let mut one = roster(1);
         let table = [
-            (
-                one.order(
-                    AdminRequest::Remove {
-                        node: NodeId(1),
-                        lost: false,
-                    },
-                    None,
-                    1,
-                ),
-                "the only node",
-            ),
-            (
-                one.order(AdminRequest::Drain { node: NodeId(1) }, None, 1),
-                "the only active node",
-            ),
-            (
-                one.order(AdminRequest::Drain { node: NodeId(1) }, None, 1),
-                "the only active node",
-            ),
-            (
-                three.order(
-                    AdminRequest::Remove {
-                        node: NodeId(7),
-                        lost: true,
-                    },
-                    None,
-                    1,
-                ),
-                "has nodes 1, 2, 3",
-            ),
+            (one.order(remove(1, false), None, 1), "the only node"),
+            (one.order(drain(1), None, 1), "the only active node"),
+            (one.order(drain(1), None, 1), "the only active node"),
+            (three.order(remove(7, true), None, 1), "has nodes 1, 2, 3"),
             (
                 three.order(AdminRequest::Activate { node: NodeId(2) }, None, 1),
                 "already active",
@@ -545,11 +498,8 @@ mod tests {
             let error = result.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}: {expected}");
         }
-        three.order(AdminRequest::Drain { node: NodeId(2) }, None, 1).unwrap();
-        let error = three
-            .order(AdminRequest::Drain { node: NodeId(3) }, None, 1)
-            .unwrap_err()
-            .to_string();
+        three.order(drain(2), None, 1).unwrap();
+        let error = three.order(drain(3), None, 1).unwrap_err().to_string();
         assert!(error.contains("operation 1 (drain 2) is not finished"), "{error}");
         assert!(three.set_state(9, OperationState::Paused, 1).is_err());
     }

@@ -120,7 +120,7 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::roster;
+    use super::super::testing::{RESTART, roster};
     use super::*;
 
     fn turn(roster: &Roster) -> Option<NodeId> {
@@ -133,11 +133,7 @@ mod tests {
     #[test]
     fn nodes_restart_one_after_the_other_and_the_leader_last() {
         let mut roster = roster(3);
-        let order = AdminRequest::Restart {
-            nodes: Vec::new(),
-            version: None,
-        };
-        let number = roster.order(order, None, 1).unwrap();
+        let number = roster.order(RESTART, None, 1).unwrap();
         let mut turns = Vec::new();
         loop {
             roster.next_turn(number, NodeId(1), 2).unwrap();
@@ -161,11 +157,7 @@ mod tests {
     #[test]
     fn a_node_that_declines_pauses_the_restart_and_gets_another_turn() {
         let mut roster = roster(3);
-        let order = AdminRequest::Restart {
-            nodes: Vec::new(),
-            version: None,
-        };
-        let number = roster.order(order, None, 1).unwrap();
+        let number = roster.order(RESTART, None, 1).unwrap();
         roster.next_turn(number, NodeId(1), 2).unwrap();
         roster.decline_restart(number, NodeId(3), "not its turn", 3).unwrap();
         assert_eq!(turn(&roster), Some(NodeId(2)));
@@ -194,22 +186,12 @@ mod tests {
         };
         let (mut away, number) = start();
         away.next_turn(number, NodeId(1), 2 + RETURN_MS + 1).unwrap();
-        assert!(
-            away.operations[&number]
-                .note
-                .as_ref()
-                .unwrap()
-                .contains("has not come back")
-        );
+        let note = away.operations[&number].note.as_ref().unwrap();
+        assert!(note.contains("has not come back"), "{note}");
         let (mut old, number) = start();
         old.return_from_restart(number, "1.3.0", 3).unwrap();
-        assert!(
-            old.operations[&number]
-                .note
-                .as_ref()
-                .unwrap()
-                .contains("version 1.3.0, not 1.4.0")
-        );
+        let note = old.operations[&number].note.as_ref().unwrap();
+        assert!(note.contains("version 1.3.0, not 1.4.0"), "{note}");
         // Resumed, it is that node's turn again.
         old.set_state(number, OperationState::Running, 4).unwrap();
         old.next_turn(number, NodeId(1), 5).unwrap();

@@ -1,8 +1,8 @@
 //! Rosters for the tests of this crate and those above it.
 
-use node_model::ids::MemberId;
+use node_model::ids::{MemberId, NodeId};
 
-use super::{JoiningNode, Roster};
+use super::{AdminRequest, JoiningNode, Roster};
 use crate::identity::{BootstrapRecord, Member, Profile, UniqueId};
 
 pub fn roster(nodes: u64) -> Roster {
@@ -26,3 +26,17 @@ pub fn joining_node(data: u128) -> Option<JoiningNode> {
         profile: Profile::default(),
     })
 }
+
+pub fn remove(node: u64, lost: bool) -> AdminRequest {
+    let node = NodeId(node);
+    AdminRequest::Remove { node, lost }
+}
+
+pub fn drain(node: u64) -> AdminRequest {
+    AdminRequest::Drain { node: NodeId(node) }
+}
+
+pub const RESTART: AdminRequest = AdminRequest::Restart {
+    nodes: Vec::new(),
+    version: None,
+};

@@ -21,6 +21,14 @@ fn cluster(ids: &[u64]) -> BootstrapRecord {
     }
 }
 
+/// The hello of a node in the cluster of `ids`.
+fn member_hello(node_id: u64, ids: &[u64]) -> Hello {
+    Hello {
+        bootstrap: Some(cluster(ids)),
+        ..hello(node_id)
+    }
+}
+
 fn identity(node_id: u64) -> Identity {
     Identity {
         data: hello(node_id).data,
@@ -110,60 +118,28 @@ fn a_route_may_lead_to_the_node_itself_and_two_routes_to_one_node() {
 
 #[test]
 fn the_bootstrap_node_waits_until_every_obstacle_is_gone() {
-    let table = [
-        (
-            answers([Ok(hello(2)), silent()]),
-            "r1:1 is unreachable: connection refused",
-        ),
-        (
-            answers([
-                Ok(hello(2)),
-                Ok(Hello {
-                    data: UniqueId(9),
-                    ..hello(2)
-                }),
-            ]),
-            "both have node id 2",
-        ),
-        (
-            answers([
-                Ok(hello(2)),
-                Ok(Hello {
-                    data: UniqueId(9),
-                    ..hello(1)
-                }),
-            ]),
-            "both have node id 1",
-        ),
-        (
-            answers([
-                Ok(hello(2)),
-                Ok(Hello {
-                    advertise: "n2:1".into(),
-                    ..hello(3)
-                }),
-            ]),
-            "both advertise n2:1",
-        ),
-        (
-            answers([Ok(Hello {
-                cluster_name: "test".into(),
-                ..hello(2)
-            })]),
-            "belongs to cluster `test`",
-        ),
-        (answers([Ok(Hello { groups: 5, ..hello(2) })]), "5 groups"),
-        (
-            answers([Ok(Hello {
-                bootstrap_node_id: NodeId(2),
-                ..hello(2)
-            })]),
-            "expects node 2 to bootstrap",
-        ),
-    ];
-    for (answers, expected) in table {
-        waits_for(step(identity(1), &answers), expected);
-    }
+    let changed = |node_id, change: fn(&mut Hello)| -> Result<Hello, String> {
+        let mut hello = hello(node_id);
+        change(&mut hello);
+        Ok(hello)
+    };
+    let waits = |responses: Responses, expected: &str| waits_for(step(identity(1), &responses), expected);
+    waits(
+        answers([Ok(hello(2)), silent()]),
+        "r1:1 is unreachable: connection refused",
+    );
+    let twin = changed(2, |it| it.data = UniqueId(9));
+    waits(answers([Ok(hello(2)), twin]), "both have node id 2");
+    let own_twin = changed(1, |it| it.data = UniqueId(9));
+    waits(answers([Ok(hello(2)), own_twin]), "both have node id 1");
+    let same_address = changed(3, |it| it.advertise = "n2:1".into());
+    waits(answers([Ok(hello(2)), same_address]), "both advertise n2:1");
+    let other_name = changed(2, |it| it.cluster_name = "test".into());
+    waits(answers([other_name]), "belongs to cluster `test`");
+    let other_groups = changed(2, |it| it.groups = 5);
+    waits(answers([other_groups]), "5 groups");
+    let other_bootstrap_node = changed(2, |it| it.bootstrap_node_id = NodeId(2));
+    waits(answers([other_bootstrap_node]), "expects node 2 to bootstrap");
 }
 
 #[test]
@@ -192,20 +168,14 @@ fn other_nodes_never_create_a_cluster() {
 
 #[test]
 fn a_node_that_receives_the_record_joins_even_while_others_do_not_answer() {
-    let member = Hello {
-        bootstrap: Some(cluster(&[1, 2, 3])),
-        ..hello(1)
-    };
+    let member = member_hello(1, &[1, 2, 3]);
     let some = answers([silent(), Ok(member)]);
     assert_eq!(step(identity(2), &some), Step::Join("r1:1".into()));
 }
 
 #[test]
 fn a_node_that_restores_a_cluster_joins_no_other() {
-    let member = Hello {
-        bootstrap: Some(cluster(&[1, 2, 3])),
-        ..hello(2)
-    };
+    let member = member_hello(2, &[1, 2, 3]);
     let some = answers([Ok(member), silent()]);
     let Step::Refuse(why) = step(restoring(), &some) else {
         panic!("must refuse")
@@ -215,10 +185,7 @@ fn a_node_that_restores_a_cluster_joins_no_other() {
 
 #[test]
 fn a_bootstrap_node_that_lost_its_disk_creates_no_cluster_and_waits() {
-    let other = Hello {
-        bootstrap: Some(cluster(&[1, 2, 3])),
-        ..hello(2)
-    };
+    let other = member_hello(2, &[1, 2, 3]);
     let empty = Identity {
         data: UniqueId(99),
         ..identity(1)
@@ -233,10 +200,7 @@ fn a_bootstrap_node_that_lost_its_disk_creates_no_cluster_and_waits() {
 
 #[test]
 fn a_node_that_is_no_member_waits_to_be_admitted() {
-    let member = Hello {
-        bootstrap: Some(cluster(&[1, 2])),
-        ..hello(1)
-    };
+    let member = member_hello(1, &[1, 2]);
     waits_for(
         step(identity(3), &answers([Ok(member)])),
         "node 3 has requested to join",
