@@ -28,14 +28,7 @@ fn the_file_in_the_working_directory_is_used_except_by_a_temporary_node() {
     )
     .unwrap();
     for (flag, is_protected) in [("--data-dir=data", true), ("--temporary", false)] {
-        let mut node = Running::new(directory.path(), "warn", &[]);
-        node.server.arguments = ["serve", "--listen=127.0.0.1:0", flag].map(Into::into).into();
-        node.server
-            .start_with(|command| command.current_dir(directory.path()))
-            .unwrap();
-        node.server.wait_for_log("listening on").unwrap();
-        node.find_address(node.server.log_since_start().lines().map(str::to_owned));
-        node.server.wait_ready().unwrap();
+        let node = Running::start_in(directory.path(), &["serve", "--listen=127.0.0.1:0", flag]);
         let created = run(&["stream", "create", "a", "--url", &node.server.authority]);
         assert_eq!(
             stderr_of(&created).contains("requires a token"),

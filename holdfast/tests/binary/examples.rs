@@ -45,17 +45,10 @@ fn in_shell(line: &str, directory: &Path, node: &Running) -> String {
 fn every_example_in_the_help_works() {
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
-    let mut node = Running::new(directory, "warn", &[]);
     // The default port may be in use.
     let serve = format!("{} --listen 127.0.0.1:0", example_of("serve"));
-    node.server.arguments = serve.split(' ').skip(1).map(Into::into).collect();
-    node.server
-        .start_with(|command| command.current_dir(directory))
-        .unwrap();
-    node.server.wait_for_log("listening on").unwrap();
-    let log = node.server.log_since_start();
-    node.find_address(log.lines().map(str::to_owned));
-    node.server.wait_ready().unwrap();
+    let arguments: Vec<&str> = serve.split(' ').skip(1).collect();
+    let node = Running::start_in(directory, &arguments);
 
     for (command, expected) in STEPS {
         if command == "stream tail" {

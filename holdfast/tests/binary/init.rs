@@ -10,7 +10,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use super::{run, stderr_of};
+use super::{assert_fails, run, stderr_of};
 
 fn init(directory: &Path, arguments: &[&str]) -> Output {
     run(&[&["cluster", "init", "--dir", directory.to_str().unwrap()], arguments].concat())
@@ -126,8 +126,7 @@ fn invalid_arguments_are_rejected_before_anything_is_written() {
     ];
     for (arguments, expected) in table {
         let output = init(&root.path().join("cluster"), arguments);
-        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
-        assert!(stderr_of(&output).contains(expected), "{}", stderr_of(&output));
+        assert_fails(&output, 2, expected);
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
     }
 }
@@ -174,8 +173,7 @@ fn a_renewal_keeps_all_names_and_the_previous_files() {
         (&[], "node3/node.pem is not"),
     ] {
         let output = renew(&directory, arguments);
-        assert_eq!(output.status.code(), Some(2));
-        assert!(stderr_of(&output).contains(expected), "{}", stderr_of(&output));
+        assert_fails(&output, 2, expected);
         assert_eq!(files(&directory), before);
     }
 }

@@ -56,6 +56,14 @@ fn stderr_of(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
+/// Checks the exit code, and a part of standard error.
+#[track_caller]
+fn assert_fails(output: &Output, code: i32, message: &str) {
+    let said = stderr_of(output);
+    assert_eq!(output.status.code(), Some(code), "expected {message:?}: {said}");
+    assert!(said.contains(message), "{message:?} is not in: {said}");
+}
+
 /// A server that runs until it is dropped.
 struct Running {
     server: Server,
@@ -84,9 +92,27 @@ impl Running {
     fn start(data: &Path, more: &[&str]) -> Self {
         let mut running = Self::new(data, "warn", more);
         running.server.start().unwrap();
-        running.server.wait_for_log("listening on").unwrap();
-        let log = running.server.log_since_start();
-        running.find_address(log.lines().map(str::to_owned));
+        running.wait_for_address();
+        running
+    }
+
+    /// Waits until its log names its address.
+    fn wait_for_address(&mut self) {
+        self.server.wait_for_log("listening on").unwrap();
+        let log = self.server.log_since_start();
+        self.find_address(log.lines().map(str::to_owned));
+    }
+
+    /// A node that is ready, started with these arguments in a working directory.
+    fn start_in(directory: &Path, arguments: &[&str]) -> Self {
+        let mut running = Self::new(directory, "warn", &[]);
+        running.server.arguments = arguments.iter().copied().map(Into::into).collect();
+        running
+            .server
+            .start_with(|command| command.current_dir(directory))
+            .unwrap();
+        running.wait_for_address();
+        running.server.wait_ready().unwrap();
         running
     }
 
@@ -153,12 +179,8 @@ fn a_configuration_is_checked_and_printed() {
 
     std::fs::write(&file, "version = 1\n[server]\nlistn = \"x\"\n").expect("written");
     let output = run(&["config", "check", file.to_str().expect("UTF-8")]);
-    assert_eq!(output.status.code(), Some(2));
-    assert!(
-        stderr_of(&output).contains("server.listen"),
-        "a similar key is suggested: {}",
-        stderr_of(&output)
-    );
+    // A similar key is suggested.
+    assert_fails(&output, 2, "server.listen");
     let output = run(&["serve", "--config", file.to_str().expect("UTF-8")]);
     assert_eq!(output.status.code(), Some(2), "{}", stderr_of(&output));
 
@@ -174,8 +196,7 @@ fn a_configuration_is_checked_and_printed() {
     ] {
         std::fs::write(&file, format!("version = 1\n{text}")).expect("written");
         let output = run(&["config", "check", file.to_str().expect("UTF-8")]);
-        assert_eq!(output.status.code(), Some(2), "{text}{}", stderr_of(&output));
-        assert!(stderr_of(&output).contains(word), "{}", stderr_of(&output));
+        assert_fails(&output, 2, word);
     }
 }
 
@@ -187,12 +208,7 @@ fn a_directory_or_address_in_use_is_refused() {
     let running = Running::start(&data, &[]);
 
     let output = run(&["serve", "--listen", "127.0.0.1:0", "--data-dir", path]);
-    assert_eq!(output.status.code(), Some(2));
-    assert!(
-        stderr_of(&output).contains("in use by another process"),
-        "{}",
-        stderr_of(&output)
-    );
+    assert_fails(&output, 2, "in use by another process");
 
     // The journal can be inspected while the node runs.
     let output = run(&["journal", "inspect", path]);
@@ -210,31 +226,16 @@ fn a_directory_or_address_in_use_is_refused() {
         "--data-dir",
         other.to_str().expect("UTF-8"),
     ]);
-    assert_eq!(output.status.code(), Some(2));
-    assert!(
-        stderr_of(&output).contains("cannot listen on"),
-        "{}",
-        stderr_of(&output)
-    );
+    assert_fails(&output, 2, "cannot listen on");
 
     assert_eq!(running.terminate(), Some(0));
     let output = run(&["serve", "--listen", "127.0.0.1:0", "--data-dir", path, "--node-id", "2"]);
-    assert_eq!(output.status.code(), Some(2));
-    assert!(
-        stderr_of(&output).contains("belongs to node 1"),
-        "{}",
-        stderr_of(&output)
-    );
+    assert_fails(&output, 2, "belongs to node 1");
     let output = run(&["journal", "inspect", other.join("none").to_str().expect("UTF-8")]);
     assert_eq!(output.status.code(), Some(1), "{}", stderr_of(&output));
     let nothing = folder.path().to_str().expect("UTF-8");
     let output = run(&["journal", "inspect", nothing]);
-    assert_eq!(output.status.code(), Some(1), "{}", stderr_of(&output));
-    assert!(
-        stderr_of(&output).contains("no journal found in"),
-        "{}",
-        stderr_of(&output)
-    );
+    assert_fails(&output, 1, "no journal found in");
 }
 
 /// If it were ignored, the node would run with other settings than intended.
@@ -257,20 +258,14 @@ fn a_variable_that_is_no_utf8_is_refused() {
             .args(arguments)
             .output()
             .expect("the program runs");
-        assert_eq!(output.status.code(), Some(2), "{}", stderr_of(&output));
-        assert!(
-            stderr_of(&output).contains(&format!("{variable} is not UTF-8")),
-            "{}",
-            stderr_of(&output)
-        );
+        assert_fails(&output, 2, &format!("{variable} is not UTF-8"));
     }
     let output = Command::new(BINARY)
         .env(OsStr::from_bytes(b"HOLDFAST_\xff"), "1")
         .args(serve)
         .output()
         .expect("the program runs");
-    assert_eq!(output.status.code(), Some(2), "{}", stderr_of(&output));
-    assert!(stderr_of(&output).contains("is not UTF-8"), "{}", stderr_of(&output));
+    assert_fails(&output, 2, "is not UTF-8");
     assert!(!data.exists(), "nothing was created");
 }
 

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use net::rt;
 
-use super::{BINARY, Running, run, stderr_of};
+use super::{BINARY, Running, assert_fails, run, stderr_of};
 
 #[test]
 fn only_its_own_directory_is_used_and_deleted() {
@@ -22,13 +22,12 @@ fn only_its_own_directory_is_used_and_deleted() {
         ("DS_STORAGE__DATA_DIR", configured.path()),
     ];
     node.server.start_with(|command| command.envs(variables)).unwrap();
-    node.server.wait_for_log("listening on").unwrap();
+    node.wait_for_address();
     let log = node.server.log_since_start();
     assert!(
         log.contains("durable-streams-server is ignored: set HOLDFAST_SERVER_DATA_DIR"),
         "{log}"
     );
-    node.find_address(log.lines().map(str::to_owned));
     rt::block_on(node.call("PUT", b"data")).unwrap();
 
     let restart = run(&["cluster", "restart", "--wait", "--url", &node.server.authority]);
@@ -54,10 +53,7 @@ fn a_cluster_or_an_s3_bucket_is_rejected() {
         command.args(["serve", "--temporary", "--config"]).arg(&file);
         command.env("AWS_EC2_METADATA_DISABLED", "true");
         let output = command.env("TMPDIR", directory.path()).output().unwrap();
-        assert!(
-            output.status.code() == Some(2) && stderr_of(&output).contains(cause),
-            "{output:?}"
-        );
+        assert_fails(&output, 2, cause);
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
     }
 }

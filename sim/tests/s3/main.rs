@@ -59,16 +59,19 @@ impl Environment {
     }
 
     fn cold(&self) -> S3ColdStore {
-        self.s3.open(self.options(), self.clock.mount())
+        self.cold_with(|_| {})
+    }
+
+    /// A client with changed options.
+    fn cold_with(&self, change: impl FnOnce(&mut S3Options)) -> S3ColdStore {
+        let mut options = self.options();
+        change(&mut options);
+        self.s3.open(options, self.clock.mount())
     }
 
     /// A client without retries, so that each fault is seen.
     fn once(&self) -> S3ColdStore {
-        let options = S3Options {
-            attempts: 1,
-            ..self.options()
-        };
-        self.s3.open(options, self.clock.mount())
+        self.cold_with(|options| options.attempts = 1)
     }
 }
 
@@ -120,11 +123,7 @@ fn the_real_cold_store_client_satisfies_the_contract_over_the_simulated_network(
         let parts = AtomicU32::new(0);
         let make = || -> Arc<dyn ColdStore> {
             let part = parts.fetch_add(1, Ordering::Relaxed);
-            let options = S3Options {
-                prefix: format!("part/{part}"),
-                ..environment.options()
-            };
-            Arc::new(environment.s3.open(options, environment.clock.mount()))
+            Arc::new(environment.cold_with(|options| options.prefix = format!("part/{part}")))
         };
         engine.run_until(contract::cold::all(&make)).unwrap();
     }
@@ -140,12 +139,8 @@ fn the_probe_at_start_succeeds_and_cleans_up() {
 
 /// An object of several parts, and a client that uploads it so.
 fn large(environment: &Environment) -> (S3ColdStore, Vec<Bytes>) {
-    let options = S3Options {
-        part: 1000,
-        ..environment.options()
-    };
     let pieces = (0..7).map(|piece| Bytes::from(vec![piece; 500])).collect();
-    (environment.s3.open(options, environment.clock.mount()), pieces)
+    (environment.cold_with(|options| options.part = 1000), pieces)
 }
 
 #[test]

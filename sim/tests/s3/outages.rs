@@ -119,11 +119,7 @@ fn a_clock_jump_during_a_transfer_does_no_harm() {
 #[test]
 fn wrong_keys_secrets_and_buckets_are_refused() {
     run(|environment| async move {
-        let with = |change: fn(&mut S3Options)| {
-            let mut options = environment.options();
-            change(&mut options);
-            environment.s3.open(options, environment.clock.mount())
-        };
+        let with = |change: fn(&mut S3Options)| environment.cold_with(change);
         let refused = [
             (
                 with(|o| o.access_key_id = Some("AKIAOTHER".into())),

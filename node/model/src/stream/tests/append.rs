@@ -109,10 +109,7 @@ fn a_producers_append_is_stored_once() {
 #[test]
 fn the_state_of_a_producer_has_the_offset_and_time_of_its_last_append() {
     let mut state = TestStream::stream("text/plain");
-    state.apply(&Command {
-        now_ms: 5_000,
-        ..append("abc").by("p", 1, 0)
-    });
+    state.apply(&append("abc").by("p", 1, 0).at(5_000));
     let producer_state = state.producer_states.values().next().expect("there");
     assert_eq!(
         *producer_state,

@@ -66,9 +66,8 @@ fn other_refusals_come_before_the_condition() {
     check_outcomes(&mut state, &[(delete().if_match(&tag), "deleted")]);
 }
 
-#[test]
-fn a_condition_is_a_star_or_a_list_of_tags() {
-    let etag = |incarnation, start, end, closed| ETag {
+fn etag(incarnation: u64, start: u64, end: u64, closed: bool) -> ETag {
+    ETag {
         incarnation,
         start,
         end,
@@ -76,7 +75,11 @@ fn a_condition_is_a_star_or_a_list_of_tags() {
         more: false,
         envelope: false,
         state_offsets: false,
-    };
+    }
+}
+
+#[test]
+fn a_condition_is_a_star_or_a_list_of_tags() {
     let tag = |etag| Tag { weak: false, etag };
     let table = [
         ("*", Ok(Condition::Any)),
@@ -131,15 +134,7 @@ fn a_condition_is_a_star_or_a_list_of_tags() {
 /// Weak tags count, too.
 #[test]
 fn if_none_match_compares_whole_tags() {
-    let now = ETag {
-        incarnation: 1,
-        start: 0,
-        end: 5,
-        closed: false,
-        more: false,
-        envelope: false,
-        state_offsets: false,
-    };
+    let now = etag(1, 0, 5, false);
     let has = |header: &str| Condition::parse(header).expect("legal").has(&now);
     assert!(has("*") && has("\"1:0:5\"") && has("W/\"1:0:5\"") && has("\"x\", \"1:0:5\""));
     assert!(!has("\"1:0:4\"") && !has("\"1:1:5\"") && !has("\"2:0:5\"") && !has("\"1:0:5:c\"") && !has("\"1:0:5:m\""));

@@ -180,10 +180,7 @@ fn an_incarnation_is_the_log_index_of_the_creating_entry() {
 #[test]
 fn time_never_goes_back() {
     let at = |now_ms, last_now_ms| {
-        let command = Command {
-            now_ms,
-            ..create("text/plain")
-        };
+        let command = create("text/plain").at(now_ms);
         let transition = apply(StateRead::default(), &command, LogPosition { index: 1, last_now_ms });
         let RowChange::Put(row) = transition.row else {
             panic!("created")

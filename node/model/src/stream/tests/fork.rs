@@ -457,35 +457,31 @@ impl Attempt {
     }
 }
 
+fn request_at(source: &str, offset: u64) -> ForkRequest {
+    ForkRequest {
+        offset: Some(Offset(offset)),
+        ..request(source)
+    }
+}
+
 /// A stream `a` with the bytes `0123456789`.
 pub(super) fn ten() -> Groups {
     let mut groups = Groups::default();
-    let Op::Create(create) = create("text/plain").op else {
-        unreachable!()
-    };
-    groups.apply(on("a", Op::Create(create)).body("0123456789"));
+    groups.apply(on("a", create("text/plain").op).body("0123456789"));
     groups
 }
 
 #[test]
 fn a_fork_has_the_bytes_of_its_source_and_then_its_own() {
     let mut groups = ten();
-    let at = |offset| ForkRequest {
-        offset: Some(Offset(offset)),
-        ..request("a")
-    };
-    assert_eq!(short_of(groups.fork("b", &at(4), "xy")), "created 6");
+    assert_eq!(short_of(groups.fork("b", &request_at("a", 4), "xy")), "created 6");
     groups.append("a", "later");
     groups.append("b", "z");
     assert_eq!(groups.text(&name("b")).unwrap(), "0123xyz");
     assert_eq!(groups.text(&name("a")).unwrap(), "0123456789later");
     // Forks of the fork, at inherited and at own bytes.
-    let of_b = |offset| ForkRequest {
-        offset: Some(Offset(offset)),
-        ..request("b")
-    };
-    assert_eq!(short_of(groups.fork("c", &of_b(2), "")), "created 2");
-    assert_eq!(short_of(groups.fork("d", &of_b(5), "!")), "created 6");
+    assert_eq!(short_of(groups.fork("c", &request_at("b", 2), "")), "created 2");
+    assert_eq!(short_of(groups.fork("d", &request_at("b", 5), "!")), "created 6");
     assert_eq!(groups.text(&name("c")).unwrap(), "01");
     assert_eq!(groups.text(&name("d")).unwrap(), "0123x!");
     assert_eq!(groups.row(&name("d")).unwrap().depth(), 2);
@@ -514,24 +510,23 @@ fn inherited_bytes_expire_without_an_append() {
 #[test]
 fn a_fork_needs_a_source_with_the_bytes() {
     let mut groups = ten();
-    let at = |offset| ForkRequest {
-        offset: Some(Offset(offset)),
-        ..request("a")
-    };
     assert_eq!(short_of(groups.fork("b", &request("none"), "")), "refused: NoSource");
     assert_eq!(
-        short_of(groups.fork("b", &at(11), "")),
+        short_of(groups.fork("b", &request_at("a", 11), "")),
         "refused: BeyondTail { tail: Offset(10) }"
     );
     let below = Offset(4);
     groups.apply(on("a", Op::Trim(Trim { incarnation: 1, below })));
     assert_eq!(
-        short_of(groups.fork("b", &at(3), "")),
+        short_of(groups.fork("b", &request_at("a", 3), "")),
         "refused: Trimmed { earliest: Offset(4) }"
     );
-    assert_eq!(short_of(groups.fork("b", &at(4), "")), "created 4");
+    assert_eq!(short_of(groups.fork("b", &request_at("a", 4), "")), "created 4");
     groups.delete("a");
-    assert_eq!(short_of(groups.fork("c", &at(4), "")), "refused: SourceGone");
+    assert_eq!(
+        short_of(groups.fork("c", &request_at("a", 4), "")),
+        "refused: SourceGone"
+    );
     assert_eq!(
         groups.groups.iter().map(|group| group.references.len()).sum::<usize>(),
         1
@@ -596,10 +591,8 @@ fn a_repeated_put_must_ask_for_the_same_fork() {
     for (request, answer) in table {
         assert_eq!(short_of(groups.fork("b", &request, "")), answer, "{request:?}");
     }
-    let Op::Create(plain) = create("text/plain").op else {
-        unreachable!()
-    };
-    assert_eq!(short_of(groups.apply(on("b", Op::Create(plain)))), "refused: conflict");
+    let plain = on("b", create("text/plain").op);
+    assert_eq!(short_of(groups.apply(plain)), "refused: conflict");
     assert_eq!(short_of(groups.fork("a", &request("b"), "")), "refused: conflict");
 }
 
@@ -610,10 +603,8 @@ fn a_deleted_source_is_kept_until_its_last_fork_is_deleted() {
     groups.fork("c", &request("b"), "c");
     assert_eq!(short_of(groups.delete("a")), "deleted");
     assert_eq!(short_of(groups.delete("b")), "deleted");
-    let Op::Create(create) = create("text/plain").op else {
-        unreachable!()
-    };
-    assert_eq!(short_of(groups.apply(on("a", Op::Create(create)))), "refused: gone");
+    let again = on("a", create("text/plain").op);
+    assert_eq!(short_of(groups.apply(again)), "refused: gone");
     assert_eq!(short_of(groups.append("b", "x")), "refused: gone");
     assert_eq!(short_of(groups.delete("a")), "refused: gone");
     assert_eq!(groups.text(&name("c")).unwrap(), "0123456789bc");
@@ -644,10 +635,7 @@ fn an_expired_source_is_kept_for_its_forks() {
         "",
     );
     groups.fork("c", &request("a"), "");
-    let late = |stream: &str| Command {
-        now_ms: 9_000,
-        ..on(stream, Op::Expire)
-    };
+    let late = |stream: &str| on(stream, Op::Expire).at(9_000);
     assert_eq!(short_of(groups.apply(late("a"))), "refused: gone");
     assert_eq!(groups.text(&name("b")).unwrap(), "abc");
     // `c` has the TTL of its source, `b` a lifetime of its own.
@@ -714,11 +702,7 @@ fn the_effects_of_late_steps_are_cleaned_up() {
 #[test]
 fn a_reference_only_shrinks_and_takes_the_producers_of_a_deleted_source_along() {
     let mut groups = ten();
-    let at_four = ForkRequest {
-        offset: Some(Offset(4)),
-        ..request("a")
-    };
-    groups.fork("d", &at_four, "");
+    groups.fork("d", &request_at("a", 4), "");
     let kept = |groups: &Groups| groups.kept(&name("a"), groups.row(&name("a")).unwrap());
     groups.delete("a");
     let rows = &mut groups.groups[group_index(&name("a"))].rows;
@@ -826,10 +810,7 @@ pub(super) fn run(events: Vec<Event>) -> Groups {
             Event::CleanUp => groups.clean_up(),
             Event::Expire(of, late) => {
                 let now_ms = 1_000 + late * 3_000;
-                groups.apply(Command {
-                    now_ms,
-                    ..on(&stream(of), Op::Expire)
-                });
+                groups.apply(on(&stream(of), Op::Expire).at(now_ms));
             }
             Event::Trim(of) => {
                 let of = name(&stream(of));

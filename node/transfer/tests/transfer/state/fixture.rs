@@ -38,6 +38,18 @@ pub(super) fn config() -> Config {
     config
 }
 
+/// The rule of a token whose text is its name.
+pub(super) fn token_rule(name: &str, rights: &[Right]) -> String {
+    let token = NewToken {
+        name,
+        token: name,
+        rights,
+        on: &[],
+        expires_ms: None,
+    };
+    token.to_toml()
+}
+
 pub(super) fn rules() -> Rules {
     let rights = &[
         Right::Read,
@@ -47,16 +59,7 @@ pub(super) fn rules() -> Rules {
         Right::Subscribe,
         Right::Operate,
     ];
-    let rules = TOKENS.map(|name| {
-        NewToken {
-            name,
-            token: name,
-            rights,
-            on: &[],
-            expires_ms: None,
-        }
-        .to_toml()
-    });
+    let rules = TOKENS.map(|name| token_rule(name, rights));
     Rules::parse(&rules.concat()).unwrap()
 }
 
@@ -81,16 +84,20 @@ impl Deployment {
     }
 }
 
+pub(super) async fn until_ready(server: &Server) {
+    until("the node is ready", async || {
+        send(server, "GET /readyz/cluster", "").await.status() == 200
+    })
+    .await;
+}
+
 pub(super) async fn serve(environment: Environment) -> Server {
     serve_as((config(), environment)).await
 }
 
 pub(super) async fn serve_as((config, environment): (Config, Environment)) -> Server {
     let server = Box::pin(Server::start(config, environment)).await;
-    until("the node is ready", async || {
-        send(&server, "GET /readyz/cluster", "").await.status() == 200
-    })
-    .await;
+    until_ready(&server).await;
     call(&server, "POST /cluster/backup", "").await;
     server
 }

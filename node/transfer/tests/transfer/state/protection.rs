@@ -7,7 +7,6 @@ use net_testkit::TestClock;
 use node::{
     Ending, Node,
     access::{
-        NewToken,
         Right::{Append, Create, Operate, Read},
         Rules,
     },
@@ -24,7 +23,7 @@ use node_transfer::{
 };
 
 use super::{
-    fixture::{Deployment, config, environment, serve, serve_as},
+    fixture::{Deployment, config, environment, serve, serve_as, token_rule, until_ready},
     operations::{open_backup, recover_directory, request, salvage, stop, write_archive},
 };
 use crate::client::{TOKEN, call, observed, remote, send, send_as, transfer};
@@ -369,19 +368,9 @@ fn a_revocation_that_cannot_be_applied_stops_a_copy_and_a_dry_run_applies_none()
 
         // The token of the copy loses `operate`.
         let access = environment(2).access;
-        let entry = |name, rights| {
-            NewToken {
-                name,
-                token: name,
-                rights,
-                on: &[],
-                expires_ms: None,
-            }
-            .to_toml()
-        };
         let rules = [
-            entry(TOKEN, &[Read, Append, Create]),
-            entry("revoked-early", &[Read, Operate]),
+            token_rule(TOKEN, &[Read, Append, Create]),
+            token_rule("revoked-early", &[Read, Operate]),
         ];
         access.set_rules(Rules::parse(&rules.concat()).unwrap());
         let limited = Server::start(
@@ -392,10 +381,7 @@ fn a_revocation_that_cannot_be_applied_stops_a_copy_and_a_dry_run_applies_none()
             },
         )
         .await;
-        until("the node is ready", async || {
-            send(&limited, "GET /readyz/cluster", "").await.status() == 200
-        })
-        .await;
+        until_ready(&limited).await;
         for all in [dry_run, transfer("*")] {
             let failure = carry(&all, Carrier::Copy, AccessMode::Protected, &limited)
                 .await
