@@ -1,7 +1,7 @@
 //! Verifications, dry runs and clones of a damaged copy of the backup must report what a restore cannot read.
 
 use node::backup::BackupFiles;
-use node::backup::restore::{Target, dry_run, prepare_clone, verify};
+use node::backup::restore::{Found, Request, Target, dry_run, prepare_clone, verify};
 use node::ids::GroupId;
 use node::objects::named;
 use storage::cold::ColdStore;
@@ -37,16 +37,23 @@ pub async fn check_verification(cluster: &Cluster) -> Checked<bool> {
     ))
     .await;
     let is_verified = verified.is_ok_and(|it| it.problems.is_empty() && !it.found.is_incomplete);
-    let (request, before) = (
-        restore_request(cluster, target, cluster.true_time_ms()),
-        store.objects().keys(),
-    );
-    let rehearsed = if cluster.chance(0.7) {
-        Box::pin(dry_run(&config, store.mount(), request, false, &mut ())).await
+    let request = || restore_request(cluster, target, cluster.true_time_ms());
+    let before = store.objects().keys();
+    let mut rehearsed = if cluster.chance(0.7) {
+        Box::pin(dry_run(&config, store.mount(), request(), false, &mut ())).await
     } else {
         let (disk, clone) = (cluster.scratch().disk, cluster.empty_store().mount());
-        Box::pin(prepare_clone(&config, disk, store.mount(), clone, request, &mut ())).await
+        Box::pin(prepare_clone(&config, disk, store.mount(), clone, request(), &mut ())).await
     };
+    // `restored` has all entries, and only those after the common time may refer to the damaged object.
+    let is_shorter = |found: &Found| !found.is_incomplete && found.discarded_entries > 0;
+    if restored.is_err() && rehearsed.as_ref().is_ok_and(is_shorter) {
+        let whole = Request {
+            keeps_all: true,
+            ..request()
+        };
+        rehearsed = Box::pin(dry_run(&config, store.mount(), whole, false, &mut ())).await;
+    }
     let is_rehearsed = rehearsed.as_ref().is_ok_and(|found| !found.is_incomplete);
     let wrong = match restored {
         Err(error) if is_verified => format!("the verification finds nothing, but a restore fails: {error}"),
