@@ -287,7 +287,7 @@ fn a_client_that_does_not_read_is_disconnected() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
         let began = Instant::now();
-        let mut stream = send(&addr, "GET /endless HTTP/1.1\r\nhost: x\r\n\r\n").await;
+        let _unread = send(&addr, "GET /endless HTTP/1.1\r\nhost: x\r\n\r\n").await;
         let succeeded = rt::timeout(secs(10), ends.recv())
             .await
             .expect("closed in time")

@@ -113,7 +113,7 @@ fn a_client_that_stops_reading_or_stays_idle_after_the_wait_is_disconnected() {
     run(async {
         let (addr, mut ends) = server(limits(), Shutdown::new()).await;
         for steps in ["wait,64000000", "wait,a"] {
-            let mut stream = send(&addr, &get(steps, "")).await;
+            let _unread = send(&addr, &get(steps, "")).await;
             let ended = rt::timeout(Duration::from_secs(60), ends.recv()).await;
             assert_eq!(ended, Ok(Some(false)), "{steps}");
         }

@@ -98,7 +98,7 @@ fn a_replacement_without_the_version_the_settings_or_the_object_store_of_the_clu
         }
 
         without_backups.server.node_id = NodeId(4);
-        let joining = start(&without_backups, &store).await;
+        let joining = Server::start(without_backups, on(&store)).await;
         until("a new node is told why it is not added", async || {
             let waiting_for = joining.node.status().membership.waiting_for;
             waiting_for

@@ -183,7 +183,7 @@ fn only_effective_deletions_are_listed_and_gaps_are_reported() {
         delete(&store, "/l").await;
         server.call("DELETE", "a", &[], b"").await;
         until("the status has the gap", async || {
-            text_at(&server, "/cluster/nodes").await.contains("cannot be restored")
+            server.text_at("/cluster/nodes").await.contains("cannot be restored")
         })
         .await;
         assert!(matches!(
@@ -273,7 +273,7 @@ fn a_clone_beside_its_running_original_has_its_own_identity_and_keys_and_paused_
         original.call("PUT", "wakes", &json, b"").await;
         let body = br#"{"type":"pull-wake","pattern":"jobs/*","wake_stream":"wakes"}"#;
         assert_eq!(original.call_at("PUT", SUBSCRIPTION, &json, body).await.status(), 201);
-        let keys = text_at(&original, KEYS).await;
+        let keys = original.text_at(KEYS).await;
         back_up(&original).await;
 
         let (node, target) = (on(&store), Target::default());
@@ -294,9 +294,9 @@ fn a_clone_beside_its_running_original_has_its_own_identity_and_keys_and_paused_
             clone.node.status().membership.cluster,
             original.node.status().membership.cluster
         );
-        let own_keys = text_at(&clone, KEYS).await;
+        let own_keys = clone.text_at(KEYS).await;
         assert!(own_keys.contains("kid") && own_keys != keys, "{own_keys}");
-        let subscription: Value = serde_json::from_str(&text_at(&clone, SUBSCRIPTION).await).unwrap();
+        let subscription: Value = serde_json::from_str(&clone.text_at(SUBSCRIPTION).await).unwrap();
         assert_eq!(subscription["paused"], true, "{subscription}");
         until_healthy(&original).await;
         assert!(original.node.fatal().now_or_never().is_none());

@@ -113,7 +113,7 @@ struct Run {
     seed: Option<u64>,
     #[command(flatten)]
     style: Style,
-    /// Write the client history to this file, as JSON lines, or in Jepsen's format if the name ends in `.edn`
+    /// Write the client history to this file, as JSON lines
     #[arg(long)]
     history: Option<PathBuf>,
     /// Inject the faults listed in this file instead of those of the scenario; an empty file injects none
@@ -187,7 +187,7 @@ fn execute(engine: EngineKind, command: Command) -> Result<ExitCode> {
             };
             let run = output.run(arguments.without.of(input.scenario), input.rng)?;
             if let Some(path) = arguments.history {
-                fs::write(&path, run.history.for_file(&path))
+                fs::write(&path, run.history.to_json_lines())
                     .with_context(|| format!("cannot write the history to {}", path.display()))?;
             }
             run.passes()

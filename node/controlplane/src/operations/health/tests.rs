@@ -468,10 +468,10 @@ fn a_finding_of_the_audit_is_reported_once() {
         stalled_ms: 200_000,
         ..DutyReport::default()
     };
-    cluster.report(1).duties = Some(DutiesReport {
+    cluster.report(1).duties = DutiesReport {
         confirmed: vec![backup],
         ..DutiesReport::default()
-    });
+    };
     let expected = "the backup of group 0 on node 1 is overdue, without progress for 200s: denied";
     assert_eq!(cluster.health().problems, [expected]);
 }
