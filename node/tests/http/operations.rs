@@ -8,7 +8,7 @@ use node::{
     admin_api::AdminRequest,
     ids::{GroupId, NodeId},
     objects::MARK_PREFIX,
-    stream::{Append, Command, Op, Outcome, StreamName},
+    stream::{Append, Command, LOG_FORMAT, Op, Outcome, StreamName},
 };
 use node_testkit::time::until;
 
@@ -17,7 +17,7 @@ use crate::{
     ports::free_port,
     recovery::use_bucket,
     server::{Server, code, environment, single_node, with_server, within},
-    three_nodes::{configs, end, start_all, until_status},
+    three_nodes::{configs, end, start_all, three, until_status},
 };
 
 const TRANSFER: AdminRequest = AdminRequest::Transfer {
@@ -140,5 +140,25 @@ fn a_node_records_its_new_address_in_the_roster() {
             .await;
             end(vec![server]).await;
         }
+    });
+}
+
+#[test]
+fn the_log_format_rises_when_the_last_member_without_it_is_removed() {
+    within(async {
+        let mut servers = three(|config| config.raft.log_format -= u64::from(config.server.node_id == NodeId(3))).await;
+        let format = |server: &Server| server.node.service().membership.log_format();
+        assert_eq!(format(&servers[0]), LOG_FORMAT - 1);
+        end(servers.split_off(2)).await;
+        let (node, lost) = (NodeId(3), true);
+        until("the order is accepted", async || {
+            servers[0].node.order(AdminRequest::Remove { node, lost }).await.is_ok()
+        })
+        .await;
+        until("both use the newest format", async || {
+            servers.iter().all(|server| format(server) == LOG_FORMAT)
+        })
+        .await;
+        end(servers).await;
     });
 }
