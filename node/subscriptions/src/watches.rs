@@ -33,9 +33,14 @@ type Results = Vec<BTreeMap<GroupId, WatchResult>>;
 impl Subscriptions {
     /// The leader's task for a subscription that has watches to install or remove or streams to link, or is deleted.
     pub(super) async fn take_over(self: Arc<Self>, id: SubscriptionId) -> Result<(), SubscriptionError> {
+        // A later change is left to its own request, which could not tell its client the limit that has undone it.
+        let applied = self.leaders.groups.applied(self.router.home_of(&id));
+        let is_left_over = |version: u64| applied.is_some_and(|applied| version <= applied.index);
         rt::sleep(TAKEOVER_AFTER).await;
-        self.settle_all(&id, |_| true, || self.step_deadline()).await?;
-        if self.row(&id)?.is_some_and(|row| row.backfill().is_some()) {
+        let is_selected = |registration: &Registration| is_left_over(registration.version);
+        self.settle_all(&id, is_selected, || self.step_deadline()).await?;
+        let row = self.row(&id)?.filter(|row| is_left_over(row.incarnation));
+        if row.is_some_and(|row| row.backfill().is_some()) {
             Box::pin(self.backfill(&id, || self.step_deadline())).await?;
         }
         Ok(())
@@ -46,7 +51,7 @@ impl Subscriptions {
     pub(super) async fn settle_all(
         &self,
         id: &SubscriptionId,
-        is_selected: fn(&Registration) -> bool,
+        is_selected: impl Fn(&Registration) -> bool,
         deadline: impl Fn() -> Instant,
     ) -> Result<(), SubscriptionError> {
         let mut after = None;
@@ -57,7 +62,7 @@ impl Subscriptions {
             };
             let Some(last) = page.last() else { break row };
             after = Some(last.target.clone());
-            page.retain(is_selected);
+            page.retain(&is_selected);
             if !page.is_empty() {
                 // The streams of the next page may be in groups that are available.
                 result = result.and(self.settle(&row, &page, deadline()).await.map(drop));
