@@ -25,6 +25,9 @@ use crate::invariant::{Violation, ensure, violated};
 /// How long an operation may take: a node gets no leadership for ten seconds after its disk was full, and balancing has pauses.
 const COMPLETES_WITHIN: Duration = Duration::from_secs(30);
 
+/// A connection to a node that has lost power looks open until its peer pings it.
+const PING_WITHIN: Duration = Duration::from_secs(2);
+
 /// How many requests are in flight at once.
 const CONCURRENCY: usize = 8;
 
@@ -60,6 +63,7 @@ fn to_json(order: &AdminRequest) -> String {
 pub(crate) async fn admin_drill(operator: Operator, target: Target) -> Outcome {
     operator.quiesce().await;
     operator.scrub().await;
+    operator.sleep(PING_WITHIN).await;
     if has_filled_disks(&operator) {
         operator.sleep(SPACE_POLL + POLL).await;
     }
