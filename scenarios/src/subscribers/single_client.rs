@@ -293,9 +293,7 @@ impl Round<'_, '_> {
     }
 
     fn begin(&mut self, wake: &Value, claim: &Value) -> Step {
-        // A wake omits the incarnation of a stream whose group does not respond.
-        let mut streams = wake["streams"].as_array().into_iter().flatten();
-        self.needs_progress |= streams.any(|stream| stream["tail_offset"].as_str().is_none_or(|it| !it.contains('~')));
+        self.needs_progress |= lacks_incarnation(&wake["streams"]);
         let begun = self.model.begin(wake, claim);
         let not_before_ms = begun.map_err(|why| Stop::Mismatch(format!("the wake {wake} is wrong: {why}")))?;
         let cluster = self.client.cluster;
@@ -638,6 +636,9 @@ impl Round<'_, '_> {
                     let mut fields = serde_json::from_slice(response.body()).unwrap_or(json!({}));
                     fields["incarnation"] = json!(actor::header(response.headers(), "Stream-Incarnation"));
                     fields["http"] = response.status().as_u16().into();
+                    let lists = ["streams", "oldest_streams", "deferred_streams"].map(|name| &fields[name]);
+                    // Positions have their incarnation in a field of its own.
+                    self.needs_progress |= !path.ends_with("/positions") && lists.into_iter().any(lacks_incarnation);
                     return Ok(fields);
                 }
                 Ok(_) => true,
@@ -694,6 +695,16 @@ impl Round<'_, '_> {
 
 fn generation(wake: &Value) -> u64 {
     wake["generation"].as_u64().unwrap_or(0)
+}
+
+/// Offsets omit the incarnation of a stream whose group does not respond.
+fn lacks_incarnation(streams: &Value) -> bool {
+    let mut streams = streams.as_array().into_iter().flatten();
+    let has_it = |stream: &Value| {
+        let printed = stream["tail_offset"].as_str().or(stream["acked_offset"].as_str());
+        printed.is_some_and(|it| it.contains('~'))
+    };
+    !streams.all(has_it)
 }
 
 /// Names the first field that differs.

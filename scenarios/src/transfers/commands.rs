@@ -220,12 +220,34 @@ impl Round {
         }
     }
 
+    /// Deletes the empty copies that a mirror cannot tell from other streams, as it advises. Returns whether there were any.
+    async fn delete_empty_copies(&self) -> bool {
+        let (client, mut has_deleted) = (&self.client, false);
+        for name in KEPT {
+            let (source, copy) = (
+                format!("{}/{name}:", self.source),
+                format!("{}/{name}", self.destination),
+            );
+            let rejects = |notice: &String| notice.starts_with(&source) && notice.contains("not from the source");
+            if self.is_faithful() || !client.notices.borrow().iter().any(rejects) {
+                continue;
+            }
+            let is_empty = client.observe(&copy).await.is_some_and(|it| it["content"][2] == "");
+            if client.cluster.exempt_if(is_empty, Exemption::EmptyCopyKept) {
+                client.delete(&copy).await;
+                has_deleted = true;
+            }
+        }
+        has_deleted
+    }
+
     /// Runs a command that must not fail without a fault. Returns whether it has succeeded.
     pub(super) async fn pass(&self, command: &Command<'_>) -> bool {
         let (client, began_ns) = (&self.client, self.client.transport.now_ns());
         let limit_ms = client.one_of(&[client.draw(0..60), client.draw(0..400), UNLIMITED_MS, UNLIMITED_MS]);
         match self.attempt(command, false, limit_ms).await {
             Some(Ok(())) => return true,
+            Some(Err(_)) if self.delete_empty_copies().await => {}
             Some(Err(failure)) => {
                 client.notices.borrow_mut().push(failure.to_string());
                 let because = format!("{}: {:?}", self.title, client.notices.borrow());

@@ -133,7 +133,7 @@ exemptions! {
     UndoWithoutBackup "undo-without-backup" 10%
         "If a backup fails, or a deletion may be outside of the restorable period, the copier imports an export.",
     EmptyCopyKept "empty-copy-kept" 10%
-        "An empty copy without history does not record its source, so a mirror does not delete it.",
+        "An empty copy without history does not record its source, so a mirror neither deletes nor replaces it.",
     FollowedReadDelay "followed-read-delay" 5%
         "While a disk or the object store has faults, `/v1/follow` may serve other streams before one whose read is slow.",
     ResumptionWithoutQuorum "resumption-without-quorum" 5%
