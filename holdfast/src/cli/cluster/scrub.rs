@@ -155,7 +155,7 @@ mod tests {
     fn every_group_must_be_verified_in_the_s3_bucket() {
         let finished = |node, skipped: Value| json!({ "node": node, "state": "finished", "segments": 1, "bytes": 9, "found": 0, "repaired": 0, "corrupt": 0, "skipped_groups": skipped });
         for (skipped, is_named, succeeds) in [(json!([0]), false, true), (json!([0, 1]), true, false)] {
-            let body = json!({ "nodes": [finished(1, json!([1])), finished(2, skipped)] });
+            let body = json!({ "supports_objects": true, "nodes": [finished(1, json!([1])), finished(2, skipped)] });
             let scrub = serde_json::from_value(body.clone()).unwrap();
             assert_eq!(unverified_groups(&scrub).is_some(), is_named, "{body}");
             assert_eq!(verdict(&scrub, &[NodeId(1), NodeId(2)]).is_ok(), succeeds, "{body}");
@@ -174,7 +174,7 @@ mod tests {
             (json!({ "node": 2, "state": "later" }), &[1], Some("scrub_incomplete")),
         ];
         for (second, started, expected) in table {
-            let body = json!({ "nodes": [finished(1, 0), second] });
+            let body = json!({ "supports_objects": true, "nodes": [finished(1, 0), second] });
             let failure = verdict(
                 &serde_json::from_value(body.clone()).unwrap(),
                 &started.iter().copied().map(NodeId).collect::<Vec<_>>(),
