@@ -17,7 +17,7 @@ use super::{
     api::{self, Api, Outline, is_denied, or_denied},
     links::{Action, Round, Step},
 };
-use crate::{Failure, Remote, Transfer, client::remote::found, text::counted};
+use crate::{Failure, Remote, Transfer, text::counted};
 
 /// How many subscriptions of the destination are examined, to warn that they deliver copied data as new.
 const STRANGERS_MAX: usize = 100;
@@ -189,10 +189,12 @@ impl<'a> SubscriptionWriter<'a> {
         };
         let round = match self.transfer.dry_run {
             true => None,
-            false => match found(Round::current(self.api(id)).await)? {
-                // It has just been deleted.
-                None => return Ok(()),
-                round => round,
+            false => match Round::current(self.api(id)).await {
+                // It has just been deleted, unless a proxy hides the route: finished jobs would then run again.
+                Err(failure) if failure.status() == Some(404) && self.api(id).outline().await?.is_none() => {
+                    return Ok(());
+                }
+                round => Some(round?),
             },
         };
         let shared = Shared {
