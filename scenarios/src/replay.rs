@@ -10,8 +10,8 @@ use crate::corpus::Failure;
 use crate::page;
 use crate::runner::run;
 
-/// Runs the text of a [fault file](Failure::read_fault_file): no property may be violated. That little happens in so small a run
-/// doesn't matter.
+/// Runs the text of a [fault file](Failure::read_fault_file): no property may be violated. That little happens in so
+/// small a run doesn't matter.
 ///
 /// # Panics
 /// When one is, or the text is malformed or names no scenario.

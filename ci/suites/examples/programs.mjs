@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { reservePort } from "./ports.mjs";
 
-/** How long to wait for anything that is due. A busy machine can be twenty times slower than an idle one, and only a failing check waits this long. */
+/** An upper bound for a loaded machine. No check waits for it unless it fails. */
 export const PATIENCE_S = 120;
 
 const running = new Set();

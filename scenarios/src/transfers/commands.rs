@@ -220,7 +220,8 @@ impl Round {
         }
     }
 
-    /// Deletes the empty copies that a mirror cannot tell from other streams, as it advises. Returns whether there were any.
+    /// Deletes the empty copies that a mirror cannot tell from other streams, as it advises. Returns whether there
+    /// were any.
     async fn delete_empty_copies(&self) -> bool {
         let (client, mut has_deleted) = (&self.client, false);
         for name in KEPT {
