@@ -5,15 +5,18 @@
 // seq.ts.
 import { cancelOwn } from "./cancel.js";
 import { hasCode, HoldfastError, requirePositive } from "./error.js";
-import { appendMessage, type FailResponse, failureIn } from "./failure.js";
+import { appendMessage, endingAfter, type FailResponse, failureIn, isPermanent } from "./failure.js";
+import { incomplete } from "./finish_reasons.js";
 import { isStop, isTimeout } from "./interruption.js";
 import { type Job, Park, scopeOf } from "./job.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
+import { isJson } from "./message.js";
 import { claim, lastSeqOf, readLastSeq } from "./ownership.js";
 import { reschedule } from "./reschedule.js";
 import type { Responding } from "./responding.js";
 import type { ResponseAttempt, Scope, Suspension } from "./scope.js";
 import { claimSeqOf, fenceOf, lastAttemptOf, STAGES } from "./seq.js";
+import type { ToolResult } from "./tool_results.js";
 import type { Call } from "./transport.js";
 import { abortable, backoffMs, GRACE_MS, sleep, throwIfAborted, timer } from "./waiting.js";
 import { Writer } from "./writer.js";
@@ -48,6 +51,8 @@ export class JobResponse implements ResponseAttempt {
   /** The response has counted an earlier attempt, so its name is the same in each. */
   #hasCount = false;
   #isRunning = true;
+  /** Another attempt would run a tool again. */
+  #hasUsedTool = false;
 
   constructor(responding: Responding, job: Job, aborted: AbortSignal) {
     const { maxAttempts = MAX_ATTEMPTS } = responding.options;
@@ -60,7 +65,7 @@ export class JobResponse implements ResponseAttempt {
   }
 
   get isLast(): boolean {
-    return this.number >= this.#maxAttempts || this.#scope.hasSucceeded;
+    return this.number >= this.#maxAttempts || this.#hasUsedTool || this.#scope.hasSucceeded;
   }
 
   async run(): Promise<Ending> {
@@ -103,7 +108,8 @@ export class JobResponse implements ResponseAttempt {
   async suspend(stage: Suspension): Promise<boolean> {
     // A later stage would fence the close of an attempt that may still end the response.
     const mayClose = this.#isRunning && (!this.#aborted.aborted || this.#hasFinalTimeout());
-    if (!this.#claimed || mayClose) return false;
+    // It would also hide the tool from the next attempt.
+    if (!this.#claimed || mayClose || this.#hasUsedTool) return false;
     const { stream, seq } = this.#claimed;
     return this.#findsClosed((call) => claim(stream, seq + STAGES[stage], call));
   }
@@ -166,7 +172,7 @@ export class JobResponse implements ResponseAttempt {
 
   /** Returns nothing after it has discarded an earlier attempt. */
   async #claim(rank: string): Promise<Lifecycle | Ending | undefined> {
-    const { client, name, settings, call } = this.#responding;
+    const { client, name, options, settings, call } = this.#responding;
     const stream = new Lifecycle(client.send, name);
     try {
       const created = await this.#create(stream);
@@ -186,16 +192,16 @@ export class JobResponse implements ResponseAttempt {
       this.#hasCount ||= count > 0;
       // The job may have spent its attempts before this call. The model then gets one.
       const isExhausted = last && this.number > this.#maxAttempts;
+      this.#hasUsedTool = Boolean(last?.hasUsedTool) && !options.retryAfterTools;
       const seq = claimSeqOf(rank, this.number, this.#scope.origin.address);
       stream.closeSeq = seq + STAGES.close;
       this.#claimed = { stream, seq };
-      const { headers } = await claim(stream, seq, call);
+      // This attempt may die before its close, so it passes the stage on.
+      const { headers } = await claim(stream, this.#hasUsedTool ? seq + STAGES.usedTool : seq, call);
       if ("stream-closed" in headers) return endingOf(headers);
-      if (isExhausted) {
-        return await this.#fail(
-          stream,
-          new HoldfastError("response_incomplete", `the last attempt of ${name} has not finished`),
-        );
+      if (isExhausted || this.#hasUsedTool) {
+        const reason = this.#hasUsedTool ? ", and another would repeat a tool" : "";
+        return await this.#fail(stream, incomplete(`the last attempt of ${name} has not finished${reason}`));
       }
       if (isSuitable && !stream.hasData(headers["stream-next-offset"]!)) return stream;
       // Until the next claim, only the server can count this attempt.
@@ -241,30 +247,54 @@ export class JobResponse implements ResponseAttempt {
   }
 
   async #write(stream: Lifecycle): Promise<Ending> {
-    const { client, options, settings, pump, call } = this.#responding;
+    const { client, options, settings, pump, call, supervisor } = this.#responding;
     const writer = new Writer(client, stream, { ...settings, create: false, signal: call.signal }, call.session);
-    let isCopied = false;
+    let isWriting = false;
     let failure: FailResponse | undefined;
+    const onTool = async (result: ToolResult) => {
+      if (options.retryAfterTools || this.#hasUsedTool || supervisor?.protects(result)) return;
+      isWriting = true;
+      await this.#recordTool(stream, writer);
+      isWriting = false;
+    };
     try {
       options.onCreated?.();
-      await pump.copyTo(writer).catch((error: unknown) => {
+      await pump.copyTo(writer, onTool).catch((error: unknown) => {
         failure = failureIn(error);
         if (!failure) throw error;
       });
-      isCopied = true;
-      if (failure) await abortable(appendMessage(failure, writer, stream, settings.contentType), this.#aborted);
-      return await abortable(writer.close(failure ? "failed" : "complete"), this.#aborted);
+      isWriting = true;
+      if (failure) {
+        await supervisor?.beforeFailure(failure, pump.hasOutput);
+        await abortable(appendMessage(failure, writer, stream, settings.contentType), this.#aborted);
+      }
+      return endingAfter(failure, await abortable(writer.close(failure ? "failed" : "complete"), this.#aborted));
     } catch (error) {
       // A source may throw the same codes for streams of its own.
-      const isOfWriter = isCopied || error === writer.signal.reason;
+      const isOfWriter = isWriting || error === writer.signal.reason;
       const cause = hasCode(error, "outcome_unknown") ? error.cause : error;
       if (isOfWriter && hasCode(cause, ...LOST)) return this.#awaitEnding(cause);
-      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.isLast || failure || error instanceof Park;
+      const wouldRecur = failure || error instanceof Park || isPermanent(error);
+      const isFinal = this.#aborted.aborted ? this.#hasFinalTimeout() : this.isLast || wouldRecur;
       // Readers keep the output of a response that ends here.
       if (isFinal || isStop(options.signal)) await writer.release().catch(() => {});
       if (!isFinal) throw error;
       return this.#fail(stream, error);
     }
+  }
+
+  /** Makes this the last attempt, also if its process dies. */
+  async #recordTool(stream: Lifecycle, writer: Writer): Promise<void> {
+    const { settings, call, supervisor } = this.#responding;
+    this.#hasUsedTool = true;
+    // The claim would fence a first append that is in flight.
+    await writer.flush();
+    const hasAppended = stream.firstSeq === undefined;
+    await claim(stream, this.#claimed!.seq + STAGES.usedTool, call).catch((error: unknown) => {
+      throw stream.explain(error);
+    });
+    if (hasAppended) stream.firstSeq = undefined;
+    if (supervisor?.finalMark && isJson(settings.contentType)) void writer.append(supervisor.finalMark);
   }
 
   /**
@@ -287,6 +317,7 @@ export class JobResponse implements ResponseAttempt {
         if (hasCode(error, "stream_closed")) return endingOf(error.headers);
         // An attempt recreates the stream at once, so after this time there is none.
         if (!hasCode(error, "stream_not_found") || performance.now() - foundAt > transport.timeoutMs) throw error;
+        if (await this.#responding.supervisor?.isObsolete()) throw error;
       }
       transport.reportRetry(cause, performance.now() - startedAt);
     }
@@ -313,9 +344,11 @@ export class JobResponse implements ResponseAttempt {
   async #fail(stream: Lifecycle, error: unknown): Promise<Ending> {
     // The stream may have data of an earlier attempt.
     stream.firstSeq = undefined;
+    const { pump, call, supervisor } = this.#responding;
+    await supervisor?.beforeFailure(error, pump.hasOutput);
     let ending: Ending;
     try {
-      ending = await stream.close("failed", this.#responding.call);
+      ending = await stream.close("failed", call);
     } catch (rejection) {
       if (!hasCode(rejection, ...LOST)) throw rejection;
       return this.#awaitEnding(rejection);

@@ -1,5 +1,7 @@
-// A failure that the application decides on, and explains to the readers of the response.
-import type { Lifecycle } from "./lifecycle.js";
+// The failures that would recur in another attempt.
+import { FetchError } from "@durable-streams/client";
+
+import type { Ending, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
 import type { Writer } from "./writer.js";
 
@@ -13,6 +15,47 @@ export class FailResponse extends Error {
     super(typeof message === "string" ? message : "the application has failed the response");
     this.output = message;
   }
+}
+
+/** A limit or a filter of the provider has ended the answer. */
+export class CutShort extends FailResponse {
+  readonly code = "response_incomplete";
+  readonly finishReason: string;
+
+  constructor(finishReason: string) {
+    super();
+    this.message = `the answer was cut short: its finish reason is ${finishReason}`;
+    this.finishReason = finishReason;
+  }
+}
+
+/** The source does not show whether the provider has finished. */
+export class NeedsAdapter extends TypeError {
+  constructor(source: string, adapter: string) {
+    super(`${source} does not show whether the model has finished; pass ${adapter} of @holdfast/client/ai-sdk instead`);
+  }
+}
+
+/** The statuses below 500 that the SDKs of the providers retry. */
+const TRANSIENT = [408, 409, 425, 429];
+/** Bounds a cycle of causes. */
+const CAUSES_MAX = 5;
+
+/** The status with which a provider has rejected the request for good. */
+export function rejectionOf(error: unknown, depth = 0): number | undefined {
+  // A request of the source to the cluster may succeed later, for example with a renewed access token.
+  if (typeof error !== "object" || !error || error instanceof FetchError || depth > CAUSES_MAX) return undefined;
+  const { statusCode, status = statusCode, cause, lastError = cause } = error as Record<string, unknown>;
+  if (typeof status !== "number") return rejectionOf(lastError, depth + 1);
+  return status >= 400 && status < 500 && !TRANSIENT.includes(status) ? status : undefined;
+}
+
+export const isPermanent = (error: unknown): boolean => error instanceof NeedsAdapter || Boolean(rejectionOf(error));
+
+/** Adds the finish reason to the ending of an answer that was cut short. */
+export function endingAfter(failure: FailResponse | undefined, ending: Ending): Ending {
+  const isCut = failure instanceof CutShort && ending.closeReason === "failed";
+  return isCut ? { ...ending, finishReason: failure.finishReason } : ending;
 }
 
 /** The error itself, or the first such error in an `AggregateError`, as `Promise.any()` throws it. */

@@ -1,5 +1,6 @@
 // Decides from a provider's finish reason whether its answer is whole. docs/guides/responses.md has the table.
 import { HoldfastError } from "./error.js";
+import { CutShort } from "./failure.js";
 
 /** Only failures are listed, because servers have their own names for a normal end, such as `eos` or `end_turn`. */
 export const FAILURES: ReadonlySet<string> = new Set([
@@ -13,6 +14,7 @@ export const FAILURES: ReadonlySet<string> = new Set([
   "aborted",
   "canceled",
   "cancelled",
+  "server_timeout",
   "time_limit",
   "timeout",
   "user_cancel",
@@ -21,6 +23,8 @@ export const FAILURES: ReadonlySet<string> = new Set([
   "malformed_model_output",
   "malformed_response",
   "malformed_tool_use",
+  "schema_enforcement_failed",
+  "too_many_tool_calls",
   "unexpected_tool_call",
   // Placeholders for a missing reason.
   "finish_reason_unspecified",
@@ -31,20 +35,42 @@ export const FAILURES: ReadonlySet<string> = new Set([
   "unknown",
 ]);
 
+/** Another attempt would end in the same way. */
+export const CUTS: ReadonlySet<string> = new Set([
+  // A limit.
+  "length",
+  "max_output_tokens",
+  "max_tokens",
+  "model_context_window_exceeded",
+  "model_length",
+  "pause_turn",
+  // A filter.
+  "blocklist",
+  "content-filter",
+  "content_filter",
+  "content_filtered",
+  "guardrail_intervened",
+  "prohibited_content",
+  "recitation",
+  "refusal",
+  "safety",
+  "spii",
+]);
+
 export function incomplete(message: string): HoldfastError {
   return new HoldfastError("response_incomplete", message);
 }
 
-export function failureOfReason(reason: string | null | undefined): HoldfastError | undefined {
+export function failureOfReason(reason: string | null | undefined): Error | undefined {
   if (!reason) return incomplete("the model's stream has ended without a finish reason");
-  return FAILURES.has(String(reason).toLowerCase())
-    ? incomplete(`the model has not finished: its finish reason is ${reason}`)
-    : undefined;
+  const name = String(reason).toLowerCase();
+  if (CUTS.has(name)) return new CutShort(name);
+  return FAILURES.has(name) ? incomplete(`the model has not finished: its finish reason is ${reason}`) : undefined;
 }
 
 /**
- * Throws `response_incomplete` if the provider's finish reason is missing, or reports a failure. Call it at the end of
- * a source.
+ * Throws `response_incomplete` if the provider's finish reason is missing, or reports a failure, a limit or a filter.
+ * Call it at the end of a source.
  */
 export function requireFinished(reason: string | null | undefined): void {
   const failure = failureOfReason(reason);

@@ -1,30 +1,26 @@
 // The entry point: a client of one cluster.
 import { cancel, type CancelOptions } from "./cancel.js";
-import { Chat, type ChatOptions } from "./chat.js";
-import { answer, type AnswerOptions, type AnswerWebhookOptions, type Generate, type Receiver } from "./chat_worker.js";
-import { HttpFeed, type Feed } from "./feed.js";
-import { Follow, type FollowOptions } from "./follow.js";
+import type { Generate } from "./chat/answering.js";
+import { Chat, type ChatOptions } from "./chat/chat.js";
+import { Chats } from "./chat/chats.js";
+import { answer, type AnswerOptions, type AnswerWebhookOptions, type Receiver } from "./chat/worker.js";
 import { fork, type ForkOptions } from "./fork.js";
-import { History, type HistoryOptions } from "./history.js";
-import { IsolatingFeed } from "./isolation.js";
+import { HoldfastReader, TRANSPORT } from "./holdfast_reader.js";
 import { SigningKeys } from "./keys.js";
 import { type Ending, Lifecycle } from "./lifecycle.js";
 import { list, type ListedStream } from "./list.js";
-import type { Message } from "./message.js";
 import { Outbox } from "./outbox.js";
 import { validateInterval } from "./pacing.js";
 import { streamPath } from "./paths.js";
 import { Producers } from "./producer.js";
-import { read, type ReadOnceOptions } from "./read.js";
 import { respond } from "./respond.js";
 import type { RespondOptions } from "./responding.js";
 import { canShareRequests } from "./runtime.js";
-import { SharedFeed } from "./shared.js";
 import { publishSnapshot, type SnapshotOptions } from "./snapshot.js";
 import type { Source } from "./source.js";
 import { openStream, type Stream, type StreamOptions } from "./stream.js";
 import { Subscription } from "./subscription.js";
-import { type HoldfastOptions, Transport } from "./transport.js";
+import type { HoldfastOptions, Transport } from "./transport.js";
 import type { Handler } from "./wake.js";
 import {
   handleWebhook,
@@ -41,45 +37,30 @@ import { Writer, type WriterOptions, type Writing } from "./writer.js";
 /** The key of the time after which a request to an unreachable cluster has failed. */
 export const REQUEST_LIMIT_MS = Symbol("holdfast.requestLimitMs");
 
-export class Holdfast {
+export class Holdfast extends HoldfastReader {
   readonly #transport: Transport;
   readonly #keys: SigningKeys;
   readonly #writing: Writing;
-  readonly #httpFeed: HttpFeed;
-  /** Absent where loops cannot share anything. */
-  readonly #sharedFeeds: { follow: Feed; history: Feed } | undefined;
 
   constructor(options: HoldfastOptions) {
-    const { live = "auto", batchIntervalMs } = options;
-    if (live !== "auto" && live !== "poll") throw new TypeError(`live must be "auto" or "poll", not ${live}`);
+    super(options);
+    const { batchIntervalMs } = options;
     if (batchIntervalMs !== undefined) validateInterval(batchIntervalMs);
-    const transport = new Transport(options);
+    const transport = this[TRANSPORT];
     this.#transport = transport;
     this.#keys = new SigningKeys(transport);
     const producers = new Producers(transport);
-    this.#httpFeed = new HttpFeed(transport, live === "auto");
     if (canShareRequests()) {
       const outbox = new Outbox(transport, batchIntervalMs);
-      const feed = this.#newFeed();
       this.#writing = { transport, producers, outbox, send: outbox.send, intervalMs: 0 };
-      this.#sharedFeeds = { follow: feed, history: new SharedFeed(feed) };
     } else {
       this.#writing = { transport, producers, send: sendAlone(transport), intervalMs: batchIntervalMs ?? 0 };
     }
   }
 
-  #newFeed(): Feed {
-    return new IsolatingFeed(this.#transport, this.#httpFeed);
-  }
-
   /** For the other entry points of the package. */
   get [REQUEST_LIMIT_MS](): number {
     return this.#transport.timeoutMs + this.#transport.retryMs;
-  }
-
-  /** Discards the cached access token, and reconnects live reads. Call it when a user signs in or out. */
-  resetToken(): void {
-    this.#transport.resetToken();
   }
 
   /** A `fetch` with failover, retries and the access token. It accepts a path, or a URL below any of `urls`. */
@@ -93,11 +74,6 @@ export class Holdfast {
   /** The official client's handle of a stream, with failover and idempotent appends. Default content type: JSON. */
   stream(stream: string, options: StreamOptions = {}): Stream {
     return openStream(this.#writing, this.url(stream), options);
-  }
-
-  /** The messages that a stream has now. */
-  read<T = unknown>(stream: string, options: ReadOnceOptions = {}): Promise<Message<T>[]> {
-    return read(this.#transport, stream, options) as Promise<Message<T>[]>;
   }
 
   /** Creates a stream that begins with the data of another. Resolves with its tail. */
@@ -126,9 +102,14 @@ export class Holdfast {
     return cancel(this.#transport, sendAlone(this.#transport), stream, create, { retryMs, session, signal });
   }
 
-  /** The handle of a chat, which need not exist yet. Its name is that of the stream of its questions. */
-  chat(name: string, options: ChatOptions = {}): Chat {
+  /** The handle of a chat, which need not exist yet. Its name is that of its stream. */
+  override chat(name: string, options: ChatOptions = {}): Chat {
     return new Chat(this, this.#transport, name, options);
+  }
+
+  /** The handle of all chats below a name, such as `chats/ann`. */
+  chats(name: string): Chats {
+    return new Chats(this.#transport, this.#writing.send, name);
   }
 
   /**
@@ -139,7 +120,7 @@ export class Holdfast {
   /** Subscribes to the chats that match a pattern, and answers their questions until `signal` aborts. */
   answer(pattern: string, generate: Generate, options?: AnswerOptions): Promise<void>;
   answer(pattern: string, generate: Generate, options: AnswerOptions = {}): Promise<Receiver | void> {
-    return answer(this, this.#transport, pattern, generate, options);
+    return answer(this, this.#writing, pattern, generate, options);
   }
 
   /** Lists the streams of a bucket, such as `rooms`, or those with a prefix, such as `rooms/a`, by name. */
@@ -150,16 +131,6 @@ export class Holdfast {
   /** The handle of a subscription, which need not exist yet. */
   subscription(id: string): Subscription {
     return new Subscription(this.#transport, id);
-  }
-
-  /** Reads a stream from its last messages on, and its older ones on demand. */
-  history<T = unknown>(stream: string, options: HistoryOptions = {}): History<T> {
-    return new History(this.#transport, this.#sharedFeeds?.history ?? this.#newFeed(), stream, options);
-  }
-
-  /** Reads a list of streams, or all with a prefix, over one connection. */
-  follow<T = unknown>(options: FollowOptions): Follow<T> {
-    return new Follow(this.#transport, this.#sharedFeeds?.follow ?? this.#newFeed(), options);
   }
 
   /**

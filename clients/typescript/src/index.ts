@@ -1,10 +1,15 @@
 // The public names of the package.
 export type { CancelOptions } from "./cancel.js";
-export type { AnswerUpdate, Chat, ChatEvent, ChatFollowOptions, ChatOptions, ChatReadOptions } from "./chat.js";
-export type { ChatMessage } from "./chat_conversation.js";
-export type { Question } from "./chat_layout.js";
-export type { AnswerContent, Turn } from "./chat_turns.js";
-export type { AnswerOptions, AnswerWebhookOptions, Generate, QuestionContext, Receiver } from "./chat_worker.js";
+export type { Generate, QuestionContext } from "./chat/answering.js";
+export type { AskOptions, Chat, ChatForkOptions, ChatOptions, DecideOptions } from "./chat/chat.js";
+export type { ChatListOptions, Chats, ListedChat } from "./chat/chats.js";
+export type { ChatMessage } from "./chat/conversation.js";
+export type { Decision, Outcome, Question } from "./chat/layout.js";
+export type { AnswerUpdate, ChatEvent, ChatFollowOptions, ChatReader, ChatReadOptions } from "./chat/reader.js";
+export type { Once } from "./chat/steps.js";
+export type { StoredTurn, Turn } from "./chat/turns.js";
+export type { AnswerContent } from "./chat/values.js";
+export type { AnswerOptions, AnswerWebhookOptions, Receiver } from "./chat/worker.js";
 export { HoldfastError } from "./error.js";
 export { FailResponse } from "./failure.js";
 export { requireFinished } from "./finish_reasons.js";
@@ -12,6 +17,7 @@ export type { Follow, FollowOptions, Position, Positions, ReadOptions, Update } 
 export type { ForkOptions } from "./fork.js";
 export type { History, HistoryOptions } from "./history.js";
 export { Holdfast } from "./holdfast.js";
+export { HoldfastReader } from "./holdfast_reader.js";
 export { type Failure, type Job, Park, RetryLater } from "./job.js";
 export type { Wake, WakeStream } from "./lease.js";
 export type { CreateOptions, Ending } from "./lifecycle.js";

@@ -23,6 +23,8 @@ export interface Ending {
   closeReason: CloseReason;
   /** The end of the stream. */
   offset: string;
+  /** With `failed`: the provider's reason, if a limit or a filter has cut the answer short. */
+  finishReason?: string;
 }
 
 const IDLE_TIMEOUT = "stream-idle-timeout";

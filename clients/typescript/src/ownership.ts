@@ -3,7 +3,7 @@
 // rank once, and then rejects the first append and the close of every lower one.
 import { hasCode, type HoldfastError } from "./error.js";
 import { type CreateOptions, type Ending, endingOf, type Lifecycle } from "./lifecycle.js";
-import { randomId } from "./producer.js";
+import { randomId } from "./random_id.js";
 import { STAGES } from "./seq.js";
 import type { Call } from "./transport.js";
 import type { Reply } from "./write.js";

@@ -1,6 +1,8 @@
 // The AI SDK does not throw when its provider fails. It emits a part that says so, and then ends normally.
+import { NeedsAdapter } from "./failure.js";
 import { failureOfReason, incomplete } from "./finish_reasons.js";
 import { PartDecoder } from "./part_decoder.js";
+import { type ToolResult, toolResultOf } from "./tool_results.js";
 
 /** A part of `fullStream`, or a chunk of a UI message stream. */
 export interface Part {
@@ -98,22 +100,28 @@ export class PartWatcher {
   readonly #decoder = new PartDecoder();
   readonly #steps = new StepWatcher();
   #failure: unknown;
+  #isUndecidable = false;
   #followsStart = false;
 
-  observe(chunk: unknown): void {
-    if (typeof chunk === "string" || chunk instanceof Uint8Array) {
-      for (const part of this.#decoder.decode(chunk)) {
-        if (typeof part === "string") this.#steps.observe({ type: part });
-        else this.#observePart(part);
-      }
-    } else if (typeof chunk === "object" && chunk !== null) {
-      this.#observePart(chunk);
+  /** Returns the results of the tools that the chunk reports. */
+  observe(chunk: unknown): ToolResult[] {
+    const isEncoded = typeof chunk === "string" || chunk instanceof Uint8Array;
+    const results: ToolResult[] = [];
+    for (const part of isEncoded ? this.#decoder.decode(chunk) : [chunk]) {
+      if (typeof part === "string") this.#steps.observe({ type: part });
+      else if (typeof part === "object" && part !== null) this.#observePart(part);
+      const result = toolResultOf(typeof part === "string" ? { type: part, toolCallId: "" } : part);
+      if (result) results.push(result);
     }
+    return results;
   }
 
   /** Call it when the source has ended. */
   requireFinished(): void {
     if (this.#failure) throw this.#failure;
+    if (this.#isUndecidable) {
+      throw new NeedsAdapter("a stream with a finish reason that the AI SDK does not know", "uiMessagesOf(result)");
+    }
     if (this.#steps.isTruncated) throw incomplete("the source has ended within a step of the model");
   }
 
@@ -121,7 +129,8 @@ export class PartWatcher {
     // The application's own events may have a `type` too. The SDK's `start` is followed by a step, or by the failure.
     const isOfSdk =
       this.#steps.hasStep || (this.#followsStart && (part.type !== "error" || part.error instanceof Error));
-    if (part.errorText !== undefined || isOfSdk) this.#failure ??= failureOf(part);
+    if (isOfSdk && hasUnknownReason(part) && !("rawFinishReason" in part)) this.#isUndecidable = true;
+    else if (part.errorText !== undefined || isOfSdk) this.#failure ??= failureOf(part);
     else if (OTHER_FAILURES.some(([type, field]) => part.type === type && field in part)) {
       this.#failure ??= incomplete(`the source has reported ${part.type}`);
     }

@@ -2,6 +2,7 @@
 import { hasCode, HoldfastError, unknownOutcome } from "./error.js";
 import { sendClose } from "./lifecycle.js";
 import { type Fields, headersOf } from "./plain.js";
+import { randomId } from "./random_id.js";
 import { isFromCluster, mayHaveExecuted } from "./retry.js";
 import type { Call, Result, Transport } from "./transport.js";
 
@@ -18,13 +19,6 @@ export interface Append {
 
 /** Sends an append, with the result of `headers` added to each attempt. */
 type Transmit<R> = (headers: () => Fields, onRetry: Call["onRetry"]) => Promise<Result<R>>;
-
-/** `crypto.randomUUID` is missing on pages without TLS, and all of `crypto` in React Native. */
-export function randomId(): string {
-  const words = new Uint32Array(4);
-  const random = globalThis.crypto?.getRandomValues(words) ?? words.map(() => Math.random() * 2 ** 32);
-  return Array.from(random, (word) => word.toString(36)).join("-");
-}
 
 export class Producers {
   readonly #transport: Transport;

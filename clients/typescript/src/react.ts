@@ -4,7 +4,7 @@ import { useCallback, useEffect, useMemo, useState } from "react";
 
 import type { ReadOptions, Update } from "./follow.js";
 import type { History } from "./history.js";
-import type { Holdfast } from "./holdfast.js";
+import type { HoldfastReader } from "./holdfast_reader.js";
 import type { CloseReason, Message } from "./message.js";
 
 export interface HistoryState<T> {
@@ -59,7 +59,7 @@ function reduce<T>(
 
 /** Reads a stream while the component is mounted. Without a name, the status is `missing`. */
 export function useHistory<T = unknown>(
-  holdfast: Holdfast,
+  holdfast: HoldfastReader,
   stream: string | null | undefined,
   { last, since, snapshot }: UseHistoryOptions = {},
 ): UseHistoryResult<T> {

@@ -1,14 +1,14 @@
 // Writes the output of a source, such as a language model, to a stream that always ends.
 import { JobResponse } from "./answer.js";
 import { hasCode, unknownOutcome } from "./error.js";
-import { appendMessage, type FailResponse, failureIn } from "./failure.js";
+import { appendMessage, endingAfter, type FailResponse, failureIn } from "./failure.js";
 import { isStop } from "./interruption.js";
 import { scopeOf } from "./job.js";
 import { requestTimeoutMs } from "./keepalive.js";
 import { type Ending, endingOf, Lifecycle } from "./lifecycle.js";
 import { isJson } from "./message.js";
 import { own } from "./ownership.js";
-import { type Responding, type RespondOptions, settingsOf } from "./responding.js";
+import { type Responding, type RespondOptions, settingsOf, type Supervisor } from "./responding.js";
 import { Pump, type Source } from "./source.js";
 import { abortable, afterAbort, GRACE_MS, onAbort, withGrace } from "./waiting.js";
 import { Writer, type Writing } from "./writer.js";
@@ -18,6 +18,7 @@ export async function respond(
   name: string,
   source: Source<unknown>,
   options: RespondOptions,
+  supervisor?: Supervisor,
 ): Promise<Ending> {
   const { transport } = client;
   const { job } = options;
@@ -39,7 +40,7 @@ export async function respond(
   ];
   const timeoutMs = requestTimeoutMs(transport, (settings.create.idleTimeoutSeconds ?? Infinity) * 1000);
   const call = { interruptible: true, session: transport.session, signal: givenUp.signal, timeoutMs };
-  const responding = { client, name, options, settings, pump, call };
+  const responding = { client, name, options, settings, pump, call, supervisor };
   let attempt: JobResponse | undefined;
   const run = async () => {
     if (!job) return respondOnce(responding);
@@ -88,7 +89,7 @@ export async function deliver(
       const failure = failureIn(error);
       if (!explain || !failure) throw error;
       await explain(failure);
-      return await writer.close("failed");
+      return endingAfter(failure, await writer.close("failed"));
     }
     return await writer.close();
   } catch (error) {

@@ -2,6 +2,7 @@
 import type { Job } from "./job.js";
 import type { CreateOptions } from "./lifecycle.js";
 import type { Pump } from "./source.js";
+import type { ToolResult } from "./tool_results.js";
 import type { Call } from "./transport.js";
 import type { WriterOptions, Writing } from "./writer.js";
 
@@ -28,6 +29,20 @@ export interface RespondOptions extends Omit<CreateOptions, "exclusive"> {
    * subscription's `max_attempts`.
    */
   maxAttempts?: number;
+  /** With `job`: another attempt may follow although a tool has finished. Set it if all tools are idempotent. */
+  retryAfterTools?: boolean;
+}
+
+/** What the worker of a chat adds to the attempts of a response. */
+export interface Supervisor {
+  /** Whether another attempt would get this result without running the tool. */
+  protects(result: ToolResult): boolean;
+  /** Precedes the close as `failed`. */
+  beforeFailure(error: unknown, hasOutput: boolean): Promise<void>;
+  /** Whether the stream is missing because the response is no longer needed. */
+  isObsolete(): Promise<boolean>;
+  /** Appended to a JSON response once no attempt can replace it. */
+  finalMark?: unknown;
 }
 
 /** One call of `respond()`. */
@@ -39,6 +54,7 @@ export interface Responding {
   pump: Pump;
   /** Its signal gives up all requests. */
   call: Call & { signal: AbortSignal };
+  supervisor?: Supervisor;
 }
 
 type Settings = Omit<WriterOptions, "create"> & { contentType: string; create: CreateOptions };

@@ -3,20 +3,30 @@
 // made of.
 import { type FinishOptions, Generation, notUnderstood, retried } from "./generation.js";
 import { hasUnknownReason, type Part } from "./parts.js";
+import { partsOf } from "./result_text.js";
 
 /** The result of `streamText()`, with the option and chunk types of the installed SDK. */
 export interface MessageResult<Options, Chunk> {
   toUIMessageStream(options?: Options): ReadableStream<Chunk>;
 }
 
+type Convert = (options: { stream: ReadableStream<Part> }) => ReadableStream<Part>;
+
 interface StreamOptions extends FinishOptions {
+  toUIMessageStream?: Convert;
   messageMetadata?: (event: { part: Part }) => unknown;
 }
 
 /**
- * The chunks of `result.toUIMessageStream(options)`. The stream fails after its last chunk unless the provider has
- * finished. Store it as `application/json`.
+ * The chunks of `toUIMessageStream({ stream: result.stream, ...options })`, which is the function of version 7. The
+ * stream fails after its last chunk unless the provider has finished. Store it as `application/json`.
  */
+export function uiMessagesOf<Options, Chunk>(
+  result: { readonly stream: object },
+  options: { toUIMessageStream: (options: Options) => ReadableStream<Chunk> } & NoInfer<Omit<Options, "stream">> &
+    FinishOptions,
+): ReadableStream<Chunk>;
+/** The same with the method `result.toUIMessageStream(options)`, which version 7 deprecates. */
 export function uiMessagesOf<Options, Chunk>(
   result: MessageResult<Options, Chunk>,
   options?: Options & FinishOptions,
@@ -26,11 +36,8 @@ export function uiMessagesOf<Chunk>(
   stream: ReadableStream<Chunk>,
   options: { acceptUnknownFinishReason: true },
 ): ReadableStream<Chunk>;
-export function uiMessagesOf(
-  source: MessageResult<StreamOptions, Part> | ReadableStream<Part>,
-  options: StreamOptions = {},
-): ReadableStream<Part> {
-  if (typeof (source as MessageResult<StreamOptions, Part>)?.toUIMessageStream === "function") {
+export function uiMessagesOf(source: object, options: StreamOptions = {}): ReadableStream<Part> {
+  if (options.toUIMessageStream || typeof (source as MessageResult<unknown, Part>)?.toUIMessageStream === "function") {
     return messagesOfResult(source as MessageResult<StreamOptions, Part>, options);
   }
   if (typeof (source as ReadableStream)?.getReader !== "function") throw notUnderstood("it has no toUIMessageStream()");
@@ -41,23 +48,30 @@ export function uiMessagesOf(
 }
 
 function messagesOfResult(result: MessageResult<StreamOptions, Part>, options: StreamOptions): ReadableStream<Part> {
-  const { acceptUnknownFinishReason, ...sdkOptions } = options;
+  const { acceptUnknownFinishReason, toUIMessageStream, ...sdkOptions } = options;
   const generation = new Generation({ acceptUnknownFinishReason });
   // The length of the text and reasoning that a reader shows: now, and at the beginning of the step.
   let shown = 0;
   let shownBeforeStep = 0;
-  const chunks = result.toUIMessageStream({
-    ...sdkOptions,
-    // The SDK calls this for each part before it converts it. A second stream would not work with a single-consumer
-    // result.
-    messageMetadata({ part }) {
-      generation.observe(part);
-      if (part.type === "start-step") shownBeforeStep = shown;
-      if (part.type === "reset-step") shown = shownBeforeStep;
-      if (part.type === "text-delta" || part.type === "reasoning-delta") shown += part.text?.length ?? 0;
-      return sdkOptions.messageMetadata?.({ part });
-    },
-  });
+  function observe(part: Part): Part {
+    generation.observe(part);
+    if (part.type === "start-step") shownBeforeStep = shown;
+    if (part.type === "reset-step") shown = shownBeforeStep;
+    if (part.type === "text-delta" || part.type === "reasoning-delta") shown += part.text?.length ?? 0;
+    return part;
+  }
+  // The method calls this for each part before it converts it. A second stream would not work with a single-consumer
+  // result.
+  function messageMetadata({ part }: { part: Part }): unknown {
+    observe(part);
+    return sdkOptions.messageMetadata?.({ part });
+  }
+  const parts = toUIMessageStream && partsOf(result);
+  if (toUIMessageStream && !parts) throw notUnderstood("it has no stream");
+  const chunks =
+    toUIMessageStream && parts
+      ? toUIMessageStream({ ...sdkOptions, stream: relay(parts, observe) })
+      : result.toUIMessageStream({ ...sdkOptions, messageMetadata });
   return relay(
     chunks,
     (chunk) => (generation.failure ? chunk : withoutUnknownReason(chunk)),

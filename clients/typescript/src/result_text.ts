@@ -1,32 +1,50 @@
 // The text of a result of the AI SDK, as the source of a response.
+import { CutShort } from "./failure.js";
 import { type FinishOptions, Generation, notUnderstood, retried } from "./generation.js";
 import { asProse, type Part } from "./parts.js";
+import { StepSeparator } from "./step_separator.js";
+import { reportingTools, type ToolListener, toolResultOf } from "./tool_results.js";
 
 /** The result of `streamText()`. */
 export interface TextResult {
   readonly fullStream: AsyncIterable<{ type: string }>;
 }
 
-/** Yields the text of all steps, and throws unless the provider has finished. */
+/** Yields the text of all steps, with blank lines between them, and throws unless the provider has finished. */
 export function textOf(result: TextResult, options: FinishOptions = {}): AsyncGenerator<string, void> {
-  return asProse(piecesOf(result, options));
+  return asProse(reportingTools((onTool) => piecesOf(result, options, onTool)));
 }
 
-async function* piecesOf(result: TextResult, options: FinishOptions): AsyncGenerator<string, void> {
-  // Each access to this property creates a stream.
-  const parts = result?.fullStream as AsyncIterable<Part> | undefined;
+/** Each call creates a stream. Version 7 deprecates `fullStream` for `stream`. */
+export function partsOf(result: unknown): (ReadableStream<Part> & AsyncIterable<Part>) | undefined {
+  const streams = result as Partial<Record<"stream" | "fullStream", ReturnType<typeof partsOf>>> | undefined;
+  return streams?.stream ?? streams?.fullStream;
+}
+
+async function* piecesOf(
+  result: TextResult,
+  options: FinishOptions,
+  onTool: ToolListener,
+): AsyncGenerator<string, void> {
+  const parts = partsOf(result);
   if (!parts) throw notUnderstood("it has no fullStream");
   const generation = new Generation(options);
   const transcript = new Transcript();
+  const steps = new StepSeparator();
   for await (const part of parts) {
     generation.observe(part);
-    if (generation.failure) throw generation.failure;
-    const text = transcript.add(part);
+    // An answer that was cut short keeps the text that is withheld.
+    if (generation.failure && !(generation.failure instanceof CutShort)) throw generation.failure;
+    const toolResult = toolResultOf(part);
+    if (toolResult) await onTool(toolResult);
+    if (part.type === "start-step") steps.startStep();
+    const text = steps.separate(transcript.add(part));
     if (text) yield text;
   }
-  generation.requireFinished();
-  const rest = transcript.rest(await generation.keptOutput(result, ["text"]));
+  if (!generation.failure) generation.requireFinished();
+  const rest = steps.separate(transcript.rest(await generation.keptOutput(result, ["text"])));
   if (rest) yield rest;
+  generation.requireFinished();
 }
 
 /**

@@ -38,6 +38,8 @@ export class Scope {
   wasRetried = false;
   /** Otherwise a source that throws `Park` only fails its response. */
   mayPark = true;
+  /** The end of what the handler has appended right behind its message, and what needs no job of its own. */
+  handledUpTo: string | undefined;
   readonly #running = new Map<ResponseAttempt, Promise<unknown>>();
   /** The latest attempt of each response that is not known to have ended, by stream. */
   readonly #open = new Map<string, { attempt: ResponseAttempt; error?: unknown }>();
@@ -69,14 +71,15 @@ export class Scope {
     }
   }
 
-  /**
-   * Lets the job succeed without a response whose last attempt has found its name unusable. Returns whether that is the
-   * case. The caller must then give the readers an ending in another way.
-   */
-  dismissUnusable(stream: string): boolean {
+  /** Whether the last attempt of a response has found its name unusable. */
+  isUnusable(stream: string): boolean {
     const attempt = this.#open.get(stream)?.attempt;
-    if (!attempt?.hasUnusableName || !attempt.isLast) return false;
-    return this.#open.delete(stream);
+    return Boolean(attempt?.hasUnusableName && attempt.isLast);
+  }
+
+  /** Lets the job succeed without this response. The caller must give its readers an ending in another way. */
+  dismiss(stream: string): void {
+    this.#open.delete(stream);
   }
 
   /** Follows the return of the handler. Waits for its responses, and throws the error of one that is still open. */

@@ -16,6 +16,8 @@ export interface JobAddress {
 export const STAGES = {
   claim: "",
   firstAppend: "+",
+  /** A tool has finished, so no attempt may follow. */
+  usedTool: ",",
   close: "-",
   /** The attempt has failed, and its worker is about to report the delay of the job. */
   delayed: "delayed",
@@ -29,6 +31,7 @@ export interface LastAttempt {
   /** The attempts so far. It is 0 if the `Stream-Seq` has only a rank. */
   count: number;
   job?: JobAddress;
+  hasUsedTool: boolean;
   /** In the stage `delayed`: the generation of its wake. */
   delayingWake?: number;
 }
@@ -56,7 +59,9 @@ export function lastAttemptOf(seq: string): LastAttempt | undefined {
   if (!rank) return undefined;
   const count = Number(number) - (stage === STAGES.refunded ? 1 : 0);
   const delayingWake = stage === STAGES.delayed ? parseInt(fenceOf(rank).slice(-GENERATION_DIGITS), 16) : undefined;
-  return { rank, count, job: addressOf(subscription, stream), delayingWake };
+  // The first append or a stop may have extended that stage.
+  const hasUsedTool = stage?.startsWith(STAGES.usedTool) ?? false;
+  return { rank, count, job: addressOf(subscription, stream), hasUsedTool, delayingWake };
 }
 
 function addressOf(subscription: string | undefined, stream: string | undefined): JobAddress | undefined {

@@ -1,6 +1,10 @@
 // Copies the output of a source, such as a language model, to a writer.
+import { NeedsAdapter } from "./failure.js";
+import { incomplete } from "./finish_reasons.js";
 import { isProse, PartWatcher } from "./parts.js";
+import { ProviderWatcher, textOfProvider } from "./provider_streams.js";
 import { textOf, type TextResult } from "./result_text.js";
+import { listenToTools, type ToolListener } from "./tool_results.js";
 import { abortable, onAbort, throwIfAborted } from "./waiting.js";
 import type { Writer } from "./writer.js";
 
@@ -20,11 +24,15 @@ interface Step {
 }
 
 export class Pump {
+  /** The source has yielded a chunk that is stored. */
+  hasOutput = false;
   readonly #stop = new AbortController();
   readonly #open: () => Promise<ReturnType<typeof open>>;
   readonly #takesValues: boolean;
   #hasEnded = false;
   #isProse = false;
+  #isOfSdk = false;
+  #onTool: ToolListener | undefined;
 
   constructor(source: Source<unknown>, takesValues: boolean) {
     const { signal } = this.#stop;
@@ -33,6 +41,8 @@ export class Pump {
       const output = typeof source === "function" ? await source(signal) : source;
       const chunks = isTextResult(output) ? textOf(output) : output;
       this.#isProse = isProse(source) || isProse(chunks);
+      this.#isOfSdk = isStreamOfSdk(chunks);
+      listenToTools(chunks, (result) => this.#onTool?.(result));
       return open(chunks, signal);
     };
     this.#open = () => {
@@ -49,8 +59,9 @@ export class Pump {
     if (!this.#hasEnded) this.#stop.abort(reason);
   }
 
-  /** Rejects as soon as the source or the writer fails, or `stop` is called. */
-  async copyTo(writer: Writer): Promise<void> {
+  /** Rejects as soon as the source or the writer fails, or `stop` is called. `onTool` precedes a tool's result. */
+  async copyTo(writer: Writer, onTool?: ToolListener): Promise<void> {
+    this.#onTool = onTool;
     const unlink = onAbort(writer.signal, (reason) => this.stop(reason));
     try {
       await abortable(this.#copy(writer), this.#stop.signal);
@@ -68,6 +79,7 @@ export class Pump {
     throwIfAborted(signal);
     const next = await this.#open();
     const parts = new PartWatcher();
+    const provider = new ProviderWatcher();
     // The first half of a surrogate pair has no encoding of its own.
     let half = "";
     for (;;) {
@@ -75,24 +87,38 @@ export class Pump {
       // A cancelled source reports its end too.
       throwIfAborted(signal);
       if (done) break;
-      if (!this.#isProse || typeof value !== "string") parts.observe(value);
-      let chunk = value;
-      if (!this.#takesValues && typeof value === "string") {
-        const text = half + value;
+      if (this.#isOfSdk && typeof value === "string") throw new NeedsAdapter("textStream", "textOf(result)");
+      if (!this.#isProse || typeof value !== "string") {
+        for (const result of parts.observe(value)) await this.#onTool?.(result);
+      }
+      let chunk = provider.observe(value) && !this.#takesValues ? textOfProvider(value) : value;
+      if (!this.#takesValues && typeof chunk === "string") {
+        const text = half + chunk;
         half = (text.charCodeAt(text.length - 1) & 0xfc00) === 0xd800 ? text.slice(-1) : "";
         chunk = half ? text.slice(0, -1) : text;
       }
       if (chunk === undefined || (!this.#takesValues && isEmpty(chunk))) continue;
+      this.hasOutput = true;
       void writer.append(chunk);
       await writer.ready;
     }
     if (half) void writer.append(half);
     parts.requireFinished();
+    provider.requireFinished();
+    if (this.hasOutput || half) return;
+    throw this.#isOfSdk
+      ? new NeedsAdapter("textStream", "textOf(result)")
+      : incomplete("the source has ended without any output");
   }
 }
 
 function isTextResult(output: unknown): output is TextResult {
   return typeof output === "object" && output !== null && "fullStream" in output;
+}
+
+/** The AI SDK gives each stream of a result an iterator of its own. */
+function isStreamOfSdk(chunks: unknown): boolean {
+  return typeof (chunks as ReadableStream)?.getReader === "function" && Object.hasOwn(chunks!, Symbol.asyncIterator);
 }
 
 function isEmpty(chunk: unknown): boolean {

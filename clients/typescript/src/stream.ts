@@ -4,7 +4,7 @@ import { type AppendOptions, BackoffDefaults, DurableStream, type DurableStreamO
 import { AppendQueue, type Post } from "./appends.js";
 import type { Data } from "./batch.js";
 import { requireKnown } from "./known_options.js";
-import { randomId } from "./producer.js";
+import { randomId } from "./random_id.js";
 import { RequestSet } from "./request_scope.js";
 import type { Session } from "./token.js";
 import type { Call, Result } from "./transport.js";
@@ -161,7 +161,7 @@ function conditionOf(offset: unknown): string {
 }
 
 /** The Python client derives the same id. */
-function producerIdOf(key: string): string {
+export function producerIdOf(key: string): string {
   if (typeof key !== "string" || key === "") throw new TypeError("key must be a string that is not empty");
   const id = KEY_PREFIX + encodeURIComponent(key);
   if (id.length <= PRODUCER_ID_BYTES) return id;

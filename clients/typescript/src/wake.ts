@@ -143,7 +143,7 @@ export async function handleWake<T>(transport: Transport, wake: Wake, handling: 
         isReading = true;
         hasProgress = true;
         context.attempt = 1;
-        lease.advance(pending.path, next);
+        lease.advance(pending.path, (isLast && scope.handledUpTo) || next);
         if (performance.now() - yieldedAt >= YIELD_INTERVAL_MS) {
           await sleep(0, signal);
           yieldedAt = performance.now();

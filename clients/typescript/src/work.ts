@@ -5,7 +5,7 @@ import { failureOf } from "./job.js";
 import { requireKnown } from "./known_options.js";
 import { type Claim, Lease } from "./lease.js";
 import { query, streamPath, subscriptionPath } from "./paths.js";
-import { randomId } from "./producer.js";
+import { randomId } from "./random_id.js";
 import type { Transport } from "./transport.js";
 import { handleWake, type Handler, type HandlingOptions, logError, validateHandling } from "./wake.js";
 import { onAbort, withGrace } from "./waiting.js";

@@ -3,7 +3,7 @@
 // after a rejected batch, because the later ones wait for its sequence number.
 import { type DurableStream, IdempotentProducer } from "@durable-streams/client";
 
-import { randomId } from "./producer.js";
+import { randomId } from "./random_id.js";
 
 type Options = NonNullable<Parameters<DurableStream["writable"]>[0]>;
 

@@ -1,8 +1,8 @@
 // Sets up the subscription that hands the questions of chats to workers or to a webhook.
-import { hasCode, HoldfastError } from "./error.js";
-import { subscriptionPath } from "./paths.js";
-import { Subscription, type SubscriptionConfig } from "./subscription.js";
-import type { Transport } from "./transport.js";
+import { hasCode, HoldfastError } from "../error.js";
+import { subscriptionPath } from "../paths.js";
+import { Subscription, type SubscriptionConfig } from "../subscription.js";
+import type { Transport } from "../transport.js";
 
 const SETTINGS = { start: "earliest", fork_start: "fork_offset", concurrency: 256, lease_ttl_ms: 10_000 } as const;
 

@@ -1,0 +1,229 @@
+// The job of one question: it runs the response, folds it into the chat, and removes what has served it.
+import { cancelOwn } from "../cancel.js";
+import { DELETED, hasCode, messageOf } from "../error.js";
+import { CutShort, FailResponse, rejectionOf } from "../failure.js";
+import { type Job, scopeOf } from "../job.js";
+import { asProse } from "../parts.js";
+import { respond } from "../respond.js";
+import type { RespondOptions, Supervisor } from "../responding.js";
+import type { Source } from "../source.js";
+import type { ErrorListener } from "../wake.js";
+import type { Writing } from "../writer.js";
+import { type ChatMessage, conversationOf } from "./conversation.js";
+import { fold, isRefusal, lifetimeOf, storeRecord } from "./folding.js";
+import { type Asked, bufferOf, earlyStopOf, isInherited, type Question, SUBSTITUTE } from "./layout.js";
+import { type ChatCall, ChatLog } from "./log.js";
+import { type Once, Steps } from "./steps.js";
+import { type LoadedTurn, loadTurns, type StoredTurn, storedTurnOf } from "./turns.js";
+import { FINAL_MARK } from "./values.js";
+import { appendValue, callOf, deleteStreams, headOf, SCRATCH_TTL_SECONDS } from "./writes.js";
+
+/** The question that `generate` answers. */
+export interface QuestionContext extends Question {
+  /** The name of its chat. */
+  chat: string;
+  /** Its branch as it is stored. The last turn is the question itself. */
+  turns: StoredTurn[];
+  once: Once;
+  job: Job;
+}
+
+type Output = ReturnType<Extract<Source<unknown>, (signal: AbortSignal) => unknown>>;
+
+/** Calls the model. `messages` ends with the question. The result is that of a source of `respond()`. */
+export type Generate = (messages: ChatMessage[], signal: AbortSignal, question: QuestionContext) => Output;
+
+/** What the jobs of one call of `answer()` share. */
+export interface Answerer {
+  client: Writing;
+  subscription: string;
+  generate: Generate;
+  turns: number;
+  response: Pick<RespondOptions, "contentType" | "maxAttempts" | "retryAfterTools">;
+  onError: ErrorListener;
+}
+
+/** The statuses with which a provider refuses the content of a request. */
+const BAD_CONTENT = [400, 413, 415, 422];
+const ERROR_CHARACTERS = 2000;
+
+export class Answering {
+  readonly #answerer: Answerer;
+  readonly #call: ChatCall;
+  readonly #asked: Asked;
+  readonly #job: Job;
+  readonly #buffer: string;
+  readonly #steps: Steps;
+
+  constructor(answerer: Answerer, call: ChatCall, asked: Asked, job: Job) {
+    this.#answerer = answerer;
+    this.#call = call;
+    this.#asked = asked;
+    this.#job = job;
+    this.#buffer = bufferOf(call.chat, asked);
+    this.#steps = new Steps(call, asked);
+  }
+
+  async run(): Promise<void> {
+    const asked = this.#asked;
+    const earlyStop = earlyStopOf(this.#call.chat, asked.question.id);
+    const [log, isStopped] = await Promise.all([
+      ChatLog.open(this.#call, this.#answerer.turns + 1),
+      headOf(this.#call, earlyStop).then(Boolean),
+    ]);
+    // The wake has read this question in advance, and its chat may be gone.
+    const hasChat = log.owns(asked) && (await this.#answerUnlessDeleted(log, isStopped));
+    await this.#steps.end();
+    const scratch = [this.#steps.stream];
+    // Without a token, the name may belong to a question of the chat's successor.
+    if (asked.token || (!hasChat && !(await headOf(this.#call, this.#call.chat)))) scratch.push(this.#buffer);
+    if (asked.token && !hasChat) scratch.push(this.#buffer + SUBSTITUTE);
+    if (isStopped && hasChat) scratch.push(earlyStop);
+    await this.#remove(scratch);
+  }
+
+  /** Returns whether the chat still exists. */
+  async #answerUnlessDeleted(log: ChatLog, isStopped: boolean): Promise<boolean> {
+    const asked = this.#asked;
+    try {
+      // Offsets sort as text.
+      await log.findLast(({ offset }) => offset <= asked.offset);
+      if (log.recordOf(asked) || isInherited(log.call.chat, asked)) return true;
+      if (await this.#respond(log, isStopped)) {
+        await storeRecord(log, asked, { values: [], outcome: { closeReason: "failed" } }).catch(ignoreRefusal);
+      } else if (!asked.token) {
+        // This finds a deletion.
+        await log.refresh();
+      } else if (!log.recordOf(asked)) {
+        await fold(log, asked, (error) => this.#report(error));
+      }
+      const record = log.messageOfRecord(asked);
+      if (record?.offset === asked.next) scopeOf(this.#job).handledUpTo = record.next;
+      return true;
+    } catch (error) {
+      if (await this.#hasChat(log)) throw error;
+      scopeOf(this.#job).dismiss(this.#buffer);
+      return false;
+    }
+  }
+
+  /** Ends the response. Returns whether that is impossible, because its name is unusable. */
+  async #respond(log: ChatLog, isStopped: boolean): Promise<boolean> {
+    const { client, response } = this.#answerer;
+    const scope = scopeOf(this.#job);
+    // The later questions of a parked chat would never be answered.
+    scope.mayPark = false;
+    const headers = this.#asked.token ? lifetimeOf(log) : {};
+    const source = asProse((signal: AbortSignal) => this.#generate(log, signal));
+    try {
+      if (isStopped) {
+        const ttlSeconds = this.#asked.token ? SCRATCH_TTL_SECONDS : undefined;
+        await cancelOwn(client.send, this.#buffer, { ttlSeconds }, callOf(this.#call));
+      } else {
+        await respond(client, this.#buffer, source, { ...response, headers, job: this.#job }, this.#supervisorOf(log));
+      }
+      return false;
+    } catch (error) {
+      // A timeout or a lost lease must be reported at once.
+      if (this.#job.signal.aborted) throw error;
+      await log.refresh();
+      const [turn] = await loadTurns(log, [this.#asked]);
+      const isUnusable =
+        !turn!.outcome && (scope.isUnusable(this.#buffer) || (isStopped && hasCode(error, "stream_gone")));
+      if (!turn!.outcome && !isUnusable) throw error;
+      scope.dismiss(this.#buffer);
+      if (isUnusable) this.#report(error);
+      return isUnusable;
+    }
+  }
+
+  /** The reads are part of the source, so that their errors count as attempts and finally end the answer. */
+  async #generate(log: ChatLog, signal: AbortSignal): Promise<Awaited<Output>> {
+    const asked = this.#asked;
+    // This must follow the claim. An earlier attempt may have folded and removed the buffer since the first read, and
+    // readers rely on the check for a trim: see updates.ts.
+    const isDeleted = !(await this.#hasChat(log));
+    if (isDeleted || log.recordOf(asked) || log.hasLost(asked)) throw new Obsolete();
+    const branch = await log.branchOf(asked, this.#answerer.turns);
+    const earlier = log.questions.filter(({ offset }) => offset < asked.offset);
+    const loaded = await loadTurns(log, earlier);
+    for (const turn of loaded) if (!turn.outcome) await this.#abandon(log, turn);
+    const turns = [...loaded.filter((turn) => branch.includes(turn.asked)), { asked, values: [] }].map(storedTurnOf);
+    const context = {
+      ...asked.question,
+      chat: log.call.chat,
+      turns,
+      once: this.#steps.onceFor(signal),
+      job: this.#job,
+    };
+    return await this.#answerer.generate(conversationOf(turns), signal, context);
+  }
+
+  /** Jobs run in order, so that of this earlier question was skipped, and its readers would wait for ever. */
+  async #abandon(log: ChatLog, turn: LoadedTurn): Promise<void> {
+    const { asked, buffer } = turn;
+    const outcome = { closeReason: buffer?.closeReason ?? "abandoned" };
+    turn.outcome = outcome;
+    try {
+      turn.outcome = await storeRecord(log, asked, { ...turn, outcome });
+    } catch (error) {
+      return ignoreRefusal(error);
+    }
+    if (asked.token) await this.#remove([bufferOf(log.call.chat, asked), new Steps(log.call, asked).stream]);
+  }
+
+  #supervisorOf(log: ChatLog): Supervisor {
+    return {
+      finalMark: this.#asked.token && FINAL_MARK,
+      protects: (result) => this.#steps.protects(result),
+      isObsolete: async () => !(await this.#hasChat(log)) || log.recordOf(this.#asked) !== undefined,
+      beforeFailure: async (error, hasOutput) => {
+        if (error instanceof Obsolete) return;
+        if (error instanceof CutShort) return this.#steps.storeFailure({ finishReason: error.finishReason });
+        const isRefused = error instanceof FailResponse || BAD_CONTENT.includes(rejectionOf(error) ?? 0);
+        if (isRefused && !hasOutput) await this.#steps.storeFailure({ rejected: true });
+        if (!(error instanceof FailResponse)) await this.#keepError(error);
+      },
+    };
+  }
+
+  /** The message of an exception may be secret, so it is kept where no reader of the chat has access. */
+  async #keepError(error: unknown): Promise<void> {
+    const { subscription } = this.#answerer;
+    const message = messageOf(error).slice(0, ERROR_CHARACTERS);
+    const value = { chat: this.#call.chat, id: this.#asked.question.id, error: message };
+    const headers = { "stream-create": "true", "stream-retention-age": String(SCRATCH_TTL_SECONDS) };
+    // `onError` gets the error in any case, and the answer must end.
+    await appendValue(this.#call, `wake/${subscription}.errors`, value, { headers }).catch(() => {});
+  }
+
+  /** Reads up to the tail. */
+  #hasChat(log: ChatLog): Promise<boolean> {
+    return log.refresh().then(
+      () => true,
+      (error: unknown) => {
+        if (!hasCode(error, ...DELETED)) throw error;
+        return false;
+      },
+    );
+  }
+
+  async #remove(streams: string[]): Promise<void> {
+    await deleteStreams(this.#call, this.#answerer.client.send, streams).catch((error: unknown) => {
+      // Their lifetime removes them, and no retry would.
+      if (!hasCode(error, "forbidden")) throw error;
+      this.#report(error);
+    });
+  }
+
+  #report(error: unknown): void {
+    this.#answerer.onError(error, this.#call.chat);
+  }
+}
+
+/** The question needs no model any more. */
+class Obsolete extends FailResponse {}
+
+function ignoreRefusal(error: unknown): void {
+  if (!isRefusal(error)) throw error;
+}

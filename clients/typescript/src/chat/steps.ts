@@ -1,0 +1,133 @@
+// What the attempts of one answer pass on: the results of `once()`, and why the answer has failed.
+import { DELETED, hasCode } from "../error.js";
+import { read } from "../read.js";
+import type { ToolResult } from "../tool_results.js";
+import { throwIfAborted } from "../waiting.js";
+import { type Asked, bufferOf, fieldsOf, type Outcome, STEPS } from "./layout.js";
+import type { ChatCall } from "./log.js";
+import { appendValue, SCRATCH_TTL_SECONDS } from "./writes.js";
+
+/**
+ * Runs `step` unless an attempt of this answer has finished a step with this key, and returns the JSON of its result.
+ * A step that is interrupted runs again, so it gets an idempotency key, which is the same in all attempts.
+ */
+export type Once = <T>(key: unknown, step: (idempotencyKey: string) => T | PromiseLike<T>) => Promise<Awaited<T>>;
+
+export type FailureDetails = Pick<Outcome, "finishReason" | "rejected">;
+
+interface Entry {
+  key?: string;
+  result?: unknown;
+  failure?: FailureDetails;
+}
+
+/** No JSON text is empty. */
+const THROWN = "";
+
+/** A model may order the arguments of a tool differently in another attempt. */
+export function canonicalJson(value: unknown): string {
+  return JSON.stringify(value ?? null, (_, each: unknown) => {
+    if (typeof each !== "object" || each === null || Array.isArray(each)) return each;
+    return Object.fromEntries(Object.entries(each).sort(([one], [other]) => (one < other ? -1 : 1)));
+  });
+}
+
+async function digestOf(text: string): Promise<string> {
+  const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(text));
+  return Array.from(new Uint8Array(digest, 0, 16), (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+export class Steps {
+  readonly stream: string;
+  readonly #call: ChatCall;
+  readonly #buffer: string;
+  readonly #running = new Map<string, Promise<{ json?: string; isStored: boolean }>>();
+  readonly #writes: Promise<unknown>[] = [];
+  /** What `once()` has returned or thrown, and no tool has reported yet. */
+  readonly #unclaimed: string[] = [];
+  #entries: Promise<Entry[]> | undefined;
+  #hasEnded = false;
+
+  constructor(call: ChatCall, asked: Asked) {
+    this.#call = call;
+    this.#buffer = bufferOf(call.chat, asked);
+    this.stream = this.#buffer + STEPS;
+  }
+
+  /** `signal` is that of the attempt. */
+  onceFor(signal: AbortSignal): Once {
+    return async <T>(key: unknown, step: (idempotencyKey: string) => T | PromiseLike<T>): Promise<Awaited<T>> => {
+      if (key === undefined || typeof step !== "function") throw new TypeError("once() takes a key and a function");
+      const name = canonicalJson(key);
+      const running = this.#running.get(name) ?? this.#run(name, step, signal);
+      this.#running.set(name, running);
+      const { json, isStored } = await running.catch((error: unknown) => {
+        this.#running.delete(name);
+        this.#unclaimed.push(THROWN);
+        throw error;
+      });
+      const result = (json === undefined ? undefined : JSON.parse(json)) as Awaited<T>;
+      if (isStored) this.#unclaimed.push(canonicalJson(result));
+      return result;
+    };
+  }
+
+  /** Whether the result of a tool is that of a call of `once()`. Each call protects one tool. */
+  protects({ output, isError }: ToolResult): boolean {
+    const index = this.#unclaimed.indexOf(isError ? THROWN : canonicalJson(output));
+    if (index >= 0) this.#unclaimed.splice(index, 1);
+    return index >= 0;
+  }
+
+  async storeFailure(failure: FailureDetails): Promise<void> {
+    await this.#store({ failure });
+  }
+
+  async loadFailure(): Promise<FailureDetails> {
+    return (await this.#load()).findLast(({ failure }) => failure)?.failure ?? {};
+  }
+
+  /** Precedes the deletion of the stream, which a step that finishes later must not create again. */
+  async end(): Promise<void> {
+    this.#hasEnded = true;
+    await Promise.all(this.#writes);
+  }
+
+  async #run(key: string, step: (idempotencyKey: string) => unknown, signal: AbortSignal) {
+    this.#entries ??= this.#load();
+    const entries = await this.#entries.catch((error: unknown) => {
+      this.#entries = undefined;
+      throw error;
+    });
+    const earlier = entries.find((entry) => entry.key === key);
+    if (earlier) return { json: JSON.stringify(earlier.result) as string | undefined, isStored: true };
+    const idempotencyKey = await digestOf(`${this.#buffer}\n${key}`);
+    // Another attempt may be running.
+    throwIfAborted(signal);
+    const result = await step(idempotencyKey);
+    // An error here would tell the model that the step has failed.
+    return { json: JSON.stringify(result) as string | undefined, isStored: await this.#store({ key, result }) };
+  }
+
+  /** Returns whether the entry is known to be stored. An abort does not end this: the next attempt needs it. */
+  #store(entry: Entry): Promise<boolean> {
+    if (this.#hasEnded) return Promise.resolve(false);
+    const headers = { "stream-create": "true", "stream-ttl": String(SCRATCH_TTL_SECONDS) };
+    const stored = appendValue({ ...this.#call, signal: undefined }, this.stream, entry, { headers }).then(
+      () => true,
+      () => false,
+    );
+    this.#writes.push(stored);
+    return stored;
+  }
+
+  async #load(): Promise<Entry[]> {
+    const { transport, signal } = this.#call;
+    try {
+      return (await read(transport, this.stream, { signal })).map(({ value }) => fieldsOf(value));
+    } catch (error) {
+      if (!hasCode(error, ...DELETED)) throw error;
+      return [];
+    }
+  }
+}

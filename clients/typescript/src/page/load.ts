@@ -1,0 +1,52 @@
+// Loads a chat for `useChat`.
+import { isFailure } from "../chat/chunks.js";
+import { exchangesOf } from "../chat/tool_calls.js";
+import { builderOf, type ReadMessages } from "../chat/ui_messages.js";
+import { randomId } from "../random_id.js";
+import { waitsForPage } from "./questions.js";
+import { RouteClient, type RouteOptions } from "./route_client.js";
+import { HoldfastChatTransport } from "./transport.js";
+import { Tree } from "./tree.js";
+
+export interface LoadChatOptions<Message, SdkChunk> extends RouteOptions {
+  /** The function of this name from `ai`, which builds the earlier messages. */
+  readUIMessageStream: ReadMessages<Message, SdkChunk>;
+  /** Aborts the loading, and has no effect on the transport. */
+  signal?: AbortSignal;
+}
+
+/** Pass all of it to `useChat`, with `resume: true`. */
+export interface LoadedChat<Message, SdkChunk> {
+  /** New for each call, because the hook keeps its messages for as long as its id stays the same. */
+  id: string;
+  messages: Message[];
+  transport: HoldfastChatTransport<SdkChunk, Message>;
+}
+
+/** Loads the last turns of the chat that `serveChat()` serves at this URL, and creates its transport. */
+export async function loadChat<Message, SdkChunk>(
+  url: string,
+  options: LoadChatOptions<Message, SdkChunk>,
+): Promise<LoadedChat<Message, SdkChunk>> {
+  const { signal } = options;
+  const build = builderOf(options.readUIMessageStream);
+  // An SDK without this chunk ignores it, and would show the text of all attempts.
+  const probe = await build([{ type: "text-start", id: "probe" }, { type: "reset-step" }]);
+  if (probe.parts.length > 0) {
+    throw new TypeError("loadChat() needs version 7 of the AI SDK, with the chunk reset-step");
+  }
+
+  const route = new RouteClient(url, options);
+  const page = await route.turns({}, { signal });
+  const tree = new Tree(build);
+  tree.addNewer(page);
+  tree.before = page.before;
+  // The branch of the latest question may have few of the last turns.
+  await tree.loadUntil(route, tree.latest, page.turns.length, signal);
+  tree.show(tree.latest);
+  const branch = tree.branch();
+  // Only a stream can set the error of `useChat`, or make it run a tool.
+  if (tree.tip) tree.tip.needsReplay = isFailure(tree.tip) || waitsForPage(exchangesOf(branch).at(-1) ?? []);
+  const messages = (await tree.messagesOf(branch)) as Message[];
+  return { id: randomId(), messages, transport: new HoldfastChatTransport(route, tree) };
+}

@@ -1,0 +1,42 @@
+// Reads from the messages of `useChat` what the page asks.
+import { MessageChunks } from "../chat/chunks.js";
+import { type Decision, promptOf, type Question } from "../chat/layout.js";
+import type { StoredTurn } from "../chat/turns.js";
+import type { UiMessage } from "../chat/ui_messages.js";
+
+/** The content of a question, which is a plain text unless the message or its request has more. */
+export function contentOf({ parts, metadata }: UiMessage, body: unknown): Pick<Question, "prompt" | "input"> {
+  // A copy, because the page may change its messages before a request is repeated.
+  const input = JSON.parse(JSON.stringify({ parts, metadata, body })) as object;
+  const [part] = parts;
+  const isText = parts.length === 1 && part?.type === "text" && Object.keys(part).length === 2;
+  const prompt = promptOf(input);
+  return isText && Object.keys(input).length === 1 ? { prompt } : { prompt, input };
+}
+
+/** The state of a message after these turns of it. */
+export function replayed(turns: StoredTurn[]): MessageChunks {
+  const message = new MessageChunks("page");
+  for (const turn of turns) message.replay(turn);
+  return message;
+}
+
+/** What the page has added to the calls that are open after these turns of the message. */
+export function decisionsIn({ parts }: UiMessage, turns: StoredTurn[]): Decision[] {
+  const message = replayed(turns);
+  return [...message.openCalls.all].flatMap(([toolCallId, call]) => {
+    const part = parts.findLast((part) => part.toolCallId === message.pageIdOf(toolCallId));
+    const { approved, reason } = (call.approved === undefined ? (part?.approval ?? {}) : {}) as Partial<Decision>;
+    const decision: Decision = { toolCallId, approved, reason };
+    if (part?.state === "output-available" && !part.preliminary) decision.output = part.output ?? null;
+    else if (part?.state === "output-error") decision.errorText = String(part.errorText);
+    else if (approved === undefined) return [];
+    return message.openCalls.accepts(decision) ? decision : [];
+  });
+}
+
+/** Whether the message waits for the result of a tool that runs in the page. */
+export function waitsForPage(turns: StoredTurn[]): boolean {
+  const calls = [...replayed(turns).openCalls.all.values()];
+  return calls.some(({ hasInput, isOfProvider, approvalId }) => hasInput && !isOfProvider && approvalId === undefined);
+}
