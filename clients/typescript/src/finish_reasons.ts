@@ -7,8 +7,10 @@ export const FAILURES: ReadonlySet<string> = new Set([
   // The provider has failed.
   "error",
   "failed",
+  "image_other",
   "insufficient_system_resource",
   "network_error",
+  "no_image",
   // The provider has stopped the request.
   "abort",
   "aborted",
@@ -19,10 +21,12 @@ export const FAILURES: ReadonlySet<string> = new Set([
   "timeout",
   "user_cancel",
   // The provider has rejected the model's output.
+  "language",
   "malformed_function_call",
   "malformed_model_output",
   "malformed_response",
   "malformed_tool_use",
+  "missing_thought_signature",
   "schema_enforcement_failed",
   "too_many_tool_calls",
   "unexpected_tool_call",
@@ -39,21 +43,33 @@ export const FAILURES: ReadonlySet<string> = new Set([
 export const CUTS: ReadonlySet<string> = new Set([
   // A limit.
   "length",
+  "max_messages",
   "max_output_tokens",
   "max_tokens",
   "model_context_window_exceeded",
   "model_length",
+  "reasoning_deadline_exceeded",
+  // The provider expects another request.
+  "continuation",
   "pause_turn",
+  "steered",
   // A filter.
   "blocklist",
   "content-filter",
   "content_filter",
   "content_filtered",
+  "escalation",
   "guardrail_intervened",
+  "image_prohibited_content",
+  "image_recitation",
+  "image_safety",
+  "model_armor",
   "prohibited_content",
+  "pup_limited_disabled",
   "recitation",
   "refusal",
   "safety",
+  "sensitive",
   "spii",
 ]);
 

@@ -10,6 +10,8 @@ An attempt has a rank, which exceeds that of every earlier attempt. It takes the
 An earlier attempt cannot interfere. Its first append and its close carry its rank, so they fail after our claim. If
 it has appended before our claim, its other appends name the incarnation that we discard. A stop is final, because a
 closed stream cannot be discarded.
+
+After a tool has finished, an attempt claims its stream again. The next then closes the stream instead of discarding it.
 """
 
 import asyncio
@@ -27,15 +29,18 @@ from ._errors import (
     NotFound,
     Park,
     StreamClosed,
+    rejection_of,
     require,
 )
 from ._job import Job
+from ._job import Supervisor as Supervisor  # noqa: PLC0414
 from ._reschedule import reschedule
 from ._respond import Response
 from ._runtime import Coro, Interrupted, log, until
-from ._seq import CLOSE, FIRST_APPEND, LastAttempt, claim_seq_of, fence_of, last_attempt_of
-from ._wire import QUALIFIED
-from ._writes import CLOSED_AS_FAILED, Ending, Target, ending_of
+from ._seq import CLOSE, FIRST_APPEND, USED_TOOL, LastAttempt, claim_seq_of, fence_of, last_attempt_of
+from ._tool_results import ToolResult
+from ._wire import QUALIFIED, encode, is_json
+from ._writes import CLOSED_AS_FAILED, Ending, Target, ending_after, ending_of
 
 DEFAULT_MAX_ATTEMPTS = 5
 # The codes with which a write fails once a later attempt has the stream. No attempt causes `stream_gone`.
@@ -46,7 +51,7 @@ _INVALID_CREATION = (400, 404, 409, 410, 412)
 
 
 class JobAttempt:
-    def __init__(self, response: Response, job: Job, max_attempts: int | None) -> None:
+    def __init__(self, response: Response, job: Job, max_attempts: int | None, retry_after_tools: bool = False) -> None:
         require(isinstance(job, Job), f"job must be the second argument of the handler, not {type(job).__name__}")
         self._response = response
         self._target = response.target
@@ -61,10 +66,14 @@ class JobAttempt:
         """That of the latest claim that was sent to the current incarnation."""
         self._has_count = False
         """The response has counted an earlier attempt, so its name is the same in each."""
+        self._retry_after_tools = retry_after_tools
+        self._has_used_tool = False
+        """Another attempt would run a tool again."""
+        self._supervisor = job._state.supervisor
 
     @property
     def is_last(self) -> bool:
-        return self.number >= self._max_attempts or self._job._state.has_succeeded
+        return self.number >= self._max_attempts or self._has_used_tool or self._job._state.has_succeeded
 
     async def run(self) -> Ending:
         with self._job._state.track(self._target.name, self):
@@ -86,7 +95,8 @@ class JobAttempt:
         is_ending = not state.interrupted.is_set() or (state.has_timed_out and self.is_last)
         if not self._seq or (state.is_running(self) and is_ending):
             return False
-        claim = target.claim(self._seq + stage)
+        # A later stage would hide the tool from the next attempt, and the interruption may have preceded its claim.
+        claim = target.claim(self._seq + (USED_TOOL if self._has_used_tool else stage))
         # A client that is being closed has no shared requests any more.
         return await self._finds_closed(lambda: target.transport.send(claim))
 
@@ -120,7 +130,8 @@ class JobAttempt:
                 return await self._give_up(obstacle)
             await self._prevent_parking()
             try:
-                await self._response.copy(f"{self._seq}{FIRST_APPEND}")
+                on_tool = None if self._retry_after_tools else self._record_tools
+                await self._response.copy(f"{self._seq}{FIRST_APPEND}", on_tool)
             except FailResponse as error:
                 return await self._fail_with_message(error)
             except Exception as error:  # noqa: BLE001
@@ -132,7 +143,7 @@ class JobAttempt:
                     raise failure
             if isinstance(failure, Park) and self._job._state.may_park:
                 await self._close("failed")
-            elif isinstance(failure, Park) or self.is_last:
+            elif isinstance(failure, Park) or self.is_last or rejection_of(failure):
                 return await self._give_up(failure)
         except StreamClosed as closed:
             return ending_of(closed.headers)
@@ -152,8 +163,14 @@ class JobAttempt:
                 self._count(last)
                 # The job may have spent its attempts before this call. The model then gets one.
                 is_exhausted = last is not None and self.number > self._max_attempts
+                self._has_used_tool = last is not None and last.has_used_tool and not self._retry_after_tools
                 self._seq = claim_seq_of(self._rank, self.number, self._job._state.address)
-                claimed = await self._target.transport.write(self._target.claim(self._seq, FOREVER))
+                # This attempt may die before its close, so it passes the stage on.
+                stage = USED_TOOL if self._has_used_tool else ""
+                claimed = await self._target.transport.write(self._target.claim(self._seq + stage, FOREVER))
+                if self._has_used_tool:
+                    problem = "the last attempt has not finished, and another would repeat a tool"
+                    return HoldfastError("attempts_exhausted", problem)
                 if is_exhausted:
                     return HoldfastError("attempts_exhausted", f"all {self._max_attempts} attempts have failed")
                 if is_usable and not self._response.has_data(claimed.headers["stream-next-offset"]):
@@ -255,21 +272,41 @@ class JobAttempt:
             return HoldfastError(str(code), f"the output of an earlier attempt cannot be discarded: {error.message}")
         return None
 
+    async def _record_tools(self, results: list[ToolResult]) -> None:
+        """Makes this the last attempt, also if its process dies, unless all results are protected."""
+        supervisor = self._supervisor
+        if self._has_used_tool or (supervisor and all(map(supervisor.protects, results))):
+            return
+        self._has_used_tool = True
+        pipeline = self._response.pipeline
+        assert pipeline, "the source is being copied"
+        seq = f"{self._seq}{USED_TOOL}"
+        await pipeline.claim(seq, seq + FIRST_APPEND)
+        if supervisor and supervisor.final_mark is not None and is_json(self._target.content_type):
+            await pipeline.put(encode(supervisor.final_mark, as_json=True))
+
+    async def _before_failure(self, error: Exception) -> None:
+        if self._supervisor:
+            await self._supervisor.before_failure(error, self._response.source.has_output)
+
     async def _close(self, reason: str) -> Ending:
         await self._response.flush()
         return await self._target.close(reason, FOREVER, (self._seq or self._rank) + CLOSE)
 
     async def _fail_with_message(self, failure: FailResponse) -> Ending:
+        await self._before_failure(failure)
         try:
             await self._response.append_message(failure)
         except HoldfastError as error:
             return await self._give_up(error)
         if error_of_writer := await self._response.flush():
             return await self._give_up(error_of_writer)
-        return await self._close("failed")
+        ending = await self._close("failed")
+        return ending_after(failure, ending)
 
     async def _give_up(self, cause: Exception) -> Ending:
         """Returns instead of raising, so that the job is acknowledged."""
+        await self._before_failure(cause)
         ending = await self._close("failed")
         # The text and the traceback of `Park` say "parked", but here nothing is.
         reason, traceback = (cause.message, None) if isinstance(cause, Park) else (str(cause), cause)
@@ -298,6 +335,8 @@ class JobAttempt:
             except NotFound:
                 # An attempt recreates the stream at once, so someone else has deleted it.
                 if time.monotonic() - found_at > target.transport.settings.timeout:
+                    raise
+                if self._supervisor and await self._supervisor.is_obsolete():
                     raise
             polls += 1
             await asyncio.sleep(backoff(polls, _MAX_POLL_INTERVAL))

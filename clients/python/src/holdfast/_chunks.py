@@ -5,6 +5,8 @@ from typing import Any
 
 from ._errors import HoldfastError, InvalidRequest, invalid
 from ._parts import PartWatcher
+from ._provider_streams import ProviderWatcher, json_of_provider, text_of_provider
+from ._tool_results import ToolResult
 from ._wire import encode, well_formed
 
 Encode = Callable[[Any], object]
@@ -12,23 +14,49 @@ Encode = Callable[[Any], object]
 
 class Chunks:
     def __init__(self, as_json: bool, convert: Encode | None, is_prose: bool = False) -> None:
-        self.failure: HoldfastError | None = None
-        """The first failure that a chunk has reported."""
+        self.has_output = False
         self._as_json = as_json
         self._convert = convert
         self._is_prose = is_prose
         self._high_surrogate = ""
         self._parts = PartWatcher()
+        self._provider = ProviderWatcher()
+        self._is_of_provider = False
+        """The chunk that was observed last is an event of a provider."""
+
+    def observe(self, chunk: object) -> list[ToolResult]:
+        """Precedes `data_of`, which may fail. Returns the results of the tools that the chunk reports."""
+        if isinstance(chunk, ToolResult):
+            return [chunk]
+        self._is_of_provider = self._provider.observe(chunk)
+        if self._is_prose and isinstance(chunk, str):
+            return []
+        return self._parts.observe(chunk)
 
     def data_of(self, chunk: object) -> bytes:
         """The result is empty if there is nothing to store."""
-        may_report = not (self._is_prose and isinstance(chunk, str))
-        if may_report and not self.failure and self._parts.reports_failure(chunk):
-            self.failure = HoldfastError("source_failed", f"the source has reported an error: {chunk!r:.500}")
+        data = self._encode(chunk)
+        if data:
+            self.has_output = True
+        return data
+
+    def require_finished(self) -> None:
+        """Call it when the source has ended, after `rest`."""
+        if self._parts.failure:
+            raise self._parts.failure
+        self._provider.require_finished()
+        if not self.has_output:
+            raise HoldfastError("source_failed", "the source has ended without any output")
+
+    def _encode(self, chunk: object) -> bytes:
+        if isinstance(chunk, ToolResult):
+            return b""
         if self._convert and chunk is not None:
             chunk = self._convert(chunk)
             if chunk is None:
                 return b""
+        elif self._is_of_provider:
+            chunk = json_of_provider(chunk) if self._as_json else text_of_provider(chunk)
         if isinstance(chunk, str) and not self._as_json:
             return self._text(chunk)
         if chunk is None and not self._as_json:
@@ -42,6 +70,7 @@ class Chunks:
         """What remains to be stored if no more text follows."""
         held = self._high_surrogate
         self._high_surrogate = ""
+        self.has_output |= bool(held)
         return "\ufffd".encode() if held else b""
 
     def _text(self, chunk: str) -> bytes:

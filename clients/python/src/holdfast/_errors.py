@@ -94,14 +94,59 @@ class FailResponse(HoldfastError):
         self.output = message
 
 
+class CutShort(FailResponse):
+    """A limit or a filter of the provider has ended the answer."""
+
+    def __init__(self, finish_reason: str) -> None:
+        super().__init__()
+        self.code = "source_failed"
+        self.message = f"the answer was cut short: its finish reason is {finish_reason}"
+        self.args = (finish_reason,)
+        self.finish_reason = finish_reason
+
+
+# The exceptions that SDKs raise in place of a finish reason, by package and class.
+_CUT_ERRORS = {
+    ("openai", "LengthFinishReasonError"): "length",
+    ("openai", "ContentFilterFinishReasonError"): "content_filter",
+    ("pydantic_ai", "OutputTokenLimitExceeded"): "length",
+    ("pydantic_ai", "ContentFilterError"): "content_filter",
+}
+# The statuses below 500 that the SDKs of the providers retry.
+_TRANSIENT = (408, 409, 425, 429)
+# Bounds a cycle of causes.
+_MAX_CAUSES = 5
+
+
+def _members_of(error: BaseException) -> tuple[BaseException, ...]:
+    # In Python 3.10, the class of a group comes from a backport.
+    members = getattr(error, "exceptions", ())
+    return members if isinstance(members, tuple) else ()
+
+
 def failure_in(error: BaseException) -> FailResponse | None:
     """The error itself, or the first such error in an exception group, as a task group raises it."""
     if isinstance(error, FailResponse):
         return error
-    # In Python 3.10, the class of a group comes from a backport.
-    members = getattr(error, "exceptions", ())
-    failures = map(failure_in, members if isinstance(members, tuple) else ())
-    return next(filter(None, failures), None)
+    for kind in type(error).__mro__:
+        if reason := _CUT_ERRORS.get((kind.__module__.partition(".")[0], kind.__name__)):
+            return CutShort(reason)
+    return next(filter(None, map(failure_in, _members_of(error))), None)
+
+
+def rejection_of(error: BaseException | None, depth: int = 0) -> int | None:
+    """The status with which a provider has rejected the request for good."""
+    # A request of the source to the cluster may succeed later, for example with a renewed access token.
+    if error is None or isinstance(error, HoldfastError) or depth > _MAX_CAUSES:
+        return None
+    status = getattr(error, "status_code", None)
+    if isinstance(status, int):
+        return status if 400 <= status < 500 and status not in _TRANSIENT else None
+    if members := _members_of(error):
+        # They may be those of fallback models, one of which can recover.
+        statuses = [rejection_of(member, depth + 1) for member in members]
+        return statuses[0] if all(statuses) else None
+    return rejection_of(error.__cause__, depth + 1)
 
 
 # The codes with which a request reports that its incarnation of a stream no longer exists.

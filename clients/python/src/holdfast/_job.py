@@ -11,6 +11,7 @@ from typing import Protocol
 
 from ._errors import HoldfastError
 from ._seq import JobAddress
+from ._tool_results import ToolResult
 
 
 class ResponseAttempt(Protocol):
@@ -30,6 +31,23 @@ class ResponseAttempt(Protocol):
 
     async def suspend(self, stage: str) -> bool:
         """Records in the response why its job gives it up for now. Returns whether the response has ended instead."""
+
+
+class Supervisor(Protocol):
+    """What the worker of a chat adds to the attempts of a response. Its methods run on the I/O thread."""
+
+    @property
+    def final_mark(self) -> object:
+        """Is appended to a JSON response once no attempt can replace it, unless it is `None`."""
+
+    def protects(self, result: ToolResult) -> bool:
+        """Whether another attempt would get this result without running the tool."""
+
+    async def before_failure(self, error: Exception, has_output: bool) -> None:
+        """Precedes the close as `failed`."""
+
+    async def is_obsolete(self) -> bool:
+        """Whether the stream is missing because the response is no longer needed."""
 
 
 @dataclass
@@ -52,6 +70,10 @@ class JobState:
     """A response or its job has needed more than one attempt."""
     may_park: bool = True
     """Otherwise a source that raises `Park` only fails its response."""
+    supervisor: Supervisor | None = None
+    """That of the calls of `respond()` that begin from now on."""
+    handled_up_to: str | None = None
+    """The end of what the handler has appended right behind its message, and what needs no job of its own."""
     _running: dict[ResponseAttempt, asyncio.Event] = field(default_factory=dict)
     _open: dict[str, ResponseAttempt] = field(default_factory=dict)
     """The latest attempt of each response that is not known to have ended, by stream."""
@@ -82,16 +104,14 @@ class JobState:
             self._running.pop(attempt).set()
             self.was_retried |= attempt.number > 1
 
-    def dismiss_unusable(self, stream: str) -> bool:
-        """Lets the job succeed without a response whose last attempt has found its name unusable.
-
-        Returns whether that is the case. The caller must then give the readers an ending in another way.
-        """
+    def is_unusable(self, stream: str) -> bool:
+        """Whether the last attempt of a response has found its name unusable."""
         attempt = self._open.get(stream)
-        if not attempt or not attempt.has_unusable_name or not attempt.is_last:
-            return False
-        del self._open[stream]
-        return True
+        return attempt is not None and attempt.has_unusable_name and attempt.is_last
+
+    def dismiss(self, stream: str) -> None:
+        """Lets the job succeed without this response. The caller must give its readers an ending in another way."""
+        self._open.pop(stream, None)
 
     async def finish(self) -> None:
         """Follows the return of the handler. Waits for its responses, and raises the error of one that is open."""

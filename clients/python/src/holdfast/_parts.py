@@ -1,4 +1,4 @@
-"""Recognises the events with which SDKs report a failure instead of raising it. No I/O."""
+"""Recognises the events with which SDKs report a failure instead of raising it, or a finished tool. No I/O."""
 
 import inspect
 import re
@@ -8,7 +8,9 @@ from typing import Any
 from weakref import WeakSet
 
 from . import _json
-from ._finish_reasons import is_failure
+from ._errors import HoldfastError
+from ._finish_reasons import failure_of_reason
+from ._tool_results import ToolResult, tool_result_of
 
 # By type. One of the fields must be present, which distinguishes them from an application's own events. They are those
 # of OpenAI's Responses API, of the AI SDK's protocol, and of AG-UI.
@@ -20,6 +22,7 @@ _FAILURES = {
 _SSE_EVENT = re.compile(r'^data: ?(\{"type": ?"(?:start-step|finish|abort|error|RUN_ERROR)".*)', re.MULTILINE)
 # These need no parser, so they also count if the rest of the event is in another chunk.
 _FAILURE_AS_SSE = re.compile(r'^data: ?\{"type": ?"(error", ?"errorText"|RUN_ERROR")', re.MULTILINE)
+_TOOL_AS_SSE = re.compile(r'^data: ?(\{"type": ?"tool-output-(available|error)".*)', re.MULTILINE)
 
 PROSE_SOURCES = WeakSet[Callable[[], object]]()
 """The source functions whose strings a model has written. A user can make those look like server-sent events."""
@@ -41,30 +44,59 @@ def _is_step_of_sdk(fields: Mapping[str, Any]) -> bool:
     return len(fields) == 1 or ("request" in fields and "warnings" in fields)
 
 
+def _tool_results_of(text: str) -> Iterator[ToolResult]:
+    for data, kind in _TOOL_AS_SSE.findall(text):
+        try:
+            result = tool_result_of(_json.parse(data.encode(errors="replace")))
+        except ValueError:
+            # The rest of the event is in another chunk.
+            result = ToolResult(None, kind == "error")
+        if result:
+            yield result
+
+
+def _reported(chunk: object) -> HoldfastError:
+    return HoldfastError("source_failed", f"the source has reported an error: {chunk!r:.500}")
+
+
 class PartWatcher:
     def __init__(self) -> None:
+        self.failure: HoldfastError | None = None
+        """The first that a chunk has reported."""
         self._has_step = False
 
-    def reports_failure(self, chunk: object) -> bool:
-        """Takes each chunk of a source, in order: an event, or server-sent events as text or bytes."""
-        if isinstance(chunk, bytes | bytearray):
-            return chunk.startswith(b"data:") and self.reports_failure(chunk.decode(errors="replace"))
-        if not isinstance(chunk, str):
-            return self._is_failure(chunk if isinstance(chunk, dict) else getattr(chunk, "__dict__", {}))
-        if not chunk.startswith("data:"):
-            return False
-        return bool(_FAILURE_AS_SSE.search(chunk)) or any(map(self._is_failure, _events_of(chunk)))
+    def observe(self, chunk: object) -> list[ToolResult]:
+        """Takes each chunk of a source, in order: an event, or server-sent events as text or bytes.
 
-    def _is_failure(self, fields: Mapping[str, Any]) -> bool:
+        Returns the results of the tools that it reports.
+        """
+        if isinstance(chunk, bytes | bytearray):
+            return self._observe_events(chunk.decode(errors="replace")) if chunk.startswith(b"data:") else []
+        if isinstance(chunk, str):
+            return self._observe_events(chunk) if chunk.startswith("data:") else []
+        fields = chunk if isinstance(chunk, dict) else getattr(chunk, "__dict__", {})
+        self.failure = self.failure or self._failure_of(fields, chunk)
+        result = tool_result_of(fields)
+        return [result] if result else []
+
+    def _observe_events(self, text: str) -> list[ToolResult]:
+        if not self.failure and _FAILURE_AS_SSE.search(text):
+            self.failure = _reported(text)
+        for fields in _events_of(text):
+            self.failure = self.failure or self._failure_of(fields, text)
+        return list(_tool_results_of(text))
+
+    def _failure_of(self, fields: Mapping[str, Any], chunk: object) -> HoldfastError | None:
         kind = fields.get("type")
         if not isinstance(kind, str):
-            return False
+            return None
         kind = getattr(kind, "value", kind)
         self._has_step |= kind == "start-step" and _is_step_of_sdk(fields)
         # An application may use these two types as well, so they count only after a step of the AI SDK's protocol.
         if self._has_step and kind == "abort":
-            return True
+            return _reported(chunk)
         if self._has_step and kind == "finish":
             reason = fields.get("finishReason") or fields.get("finish_reason")
-            return isinstance(reason, str) and is_failure(reason)
-        return any(name in fields for name in _FAILURES.get(kind, ()))
+            # The reason is optional in a UI message stream.
+            return failure_of_reason(reason) if reason and isinstance(reason, str) else None
+        return _reported(chunk) if any(name in fields for name in _FAILURES.get(kind, ())) else None

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from ._call import FOREVER, Call, Reply
 from ._errors import Conflict, FailResponse, HoldfastError, OutcomeUnknown, StreamClosed, failure_in
 from ._runtime import Interrupted, application_loop, call_back, log, until
-from ._source import Copier
+from ._source import Copier, ToolListener
 from ._wire import byte_offset, encode, is_json, well_formed
 from ._writer import Pipeline
-from ._writes import Ending, Target, ending_of
+from ._writes import Ending, Target, ending_after, ending_of
 
 # While the source is silent, only a keep-alive reveals a close.
 _KEEP_ALIVE_INTERVAL = 1
@@ -62,13 +62,13 @@ class Response:
         if self.on_created:
             await call_back(self.on_created, in_caller=True)
 
-    async def copy(self, first_seq: str) -> None:
+    async def copy(self, first_seq: str, on_tool: ToolListener | None = None) -> None:
         """Returns when the source has ended or the writer has failed. It raises only the application's exceptions."""
         pipeline = Pipeline(self.target, application_loop.get(), max_silence=_KEEP_ALIVE_INTERVAL, first_seq=first_seq)
         self.pipeline = pipeline
         await self.announce()
         try:
-            await until(self.source.copy(pipeline), pipeline.ended)
+            await until(self.source.copy(pipeline, on_tool), pipeline.ended)
         except Exception as error:
             failure = failure_in(error)
             if failure and failure is not error:
@@ -168,18 +168,19 @@ class SingleAttempt:
         except OutcomeUnknown:
             await self._abort(claim, "failed")
             raise
-        reason = "complete"
+        failure: FailResponse | None = None
         try:
             try:
                 await self._response.copy(seq)
-            except FailResponse as failure:
+            except FailResponse as error:
+                failure = error
                 await self._response.append_message(failure)
-                reason = "failed"
         except Exception:
             # The exception may be the caller's deadline, such as Celery's time limit.
             await self._abort(claim, "failed", self._target.transport.settings.retry_time)
             raise
-        return await self._end(reason)
+        ending = await self._end("failed" if failure else "complete")
+        return ending_after(failure, ending)
 
     async def _claim(self, claim: Call) -> str:
         try:

@@ -12,6 +12,8 @@ from urllib.parse import quote, unquote
 
 # The stages of an attempt after its claim, in bytewise order.
 FIRST_APPEND = "+"
+USED_TOOL = ","
+"""A tool has finished, so no attempt may follow."""
 CLOSE = "-"
 DELAYED = "delayed"
 """The attempt has failed, and its worker is about to report the delay of the job."""
@@ -41,6 +43,7 @@ class LastAttempt:
     count: int
     """The attempts so far. It is 0 if the `Stream-Seq` has only a rank."""
     job: JobAddress | None
+    has_used_tool: bool
     delaying_wake: int | None
     """In the stage `DELAYED`: the generation of its wake."""
 
@@ -64,4 +67,6 @@ def last_attempt_of(seq: str) -> LastAttempt | None:
     count = int(number or 0) - (stage == REFUNDED)
     job = JobAddress(unquote(subscription), unquote(stream)) if subscription else None
     delaying_wake = int(fence_of(rank)[-_GENERATION_DIGITS:], 16) if stage == DELAYED else None
-    return LastAttempt(rank, count, job, delaying_wake)
+    # The first append or a stop may have extended that stage.
+    has_used_tool = (stage or "").startswith(USED_TOOL)
+    return LastAttempt(rank, count, job, has_used_tool, delaying_wake)

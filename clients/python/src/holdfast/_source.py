@@ -7,12 +7,16 @@ from contextlib import AbstractAsyncContextManager, AbstractContextManager, Asyn
 
 from ._chunks import Chunks
 from ._errors import invalid, require
-from ._runtime import Coro, call_back, in_thread, log
+from ._inbox import result_of
+from ._runtime import Coro, Remote, application_loop, call_back, in_thread, io_loop, log, run_async, until
+from ._tool_results import ToolResult
 from ._writer import Pipeline
 
 _Chunked = Iterable[object] | AsyncIterable[object]
 _Opened = _Chunked | AbstractContextManager[_Chunked] | AbstractAsyncContextManager[_Chunked]
 Source = _Chunked | Callable[[], _Opened | Awaitable[_Opened]]
+ToolListener = Callable[[list[ToolResult]], Coro[None]]
+"""Runs on the I/O thread. The source waits for it, before the chunk with these results is stored."""
 
 # A source that never waits lets other tasks run, and itself be cancelled, this often.
 _CHUNKS_PER_YIELD = 256
@@ -43,6 +47,12 @@ async def _close_async(source: object) -> None:
         await closing
 
 
+def _wait_for(coroutine: Coro[None]) -> None:
+    """Runs a coroutine on the I/O thread. Unlike a blocking call of the client, it takes no callbacks meanwhile."""
+    remote = Remote(io_loop(), coroutine, application_loop.get())
+    result_of(remote.finished).result()
+
+
 class Copier:
     def __init__(self, source: Source, chunks: Chunks, in_caller: bool) -> None:
         kind = type(source).__name__
@@ -51,8 +61,14 @@ class Copier:
         self._chunks = chunks
         self._in_caller = in_caller
         self._is_used = False
+        self._on_tool: ToolListener | None = None
 
-    async def copy(self, pipeline: Pipeline) -> None:
+    @property
+    def has_output(self) -> bool:
+        return self._chunks.has_output
+
+    async def copy(self, pipeline: Pipeline, on_tool: ToolListener | None) -> None:
+        self._on_tool = on_tool
         source = self._source
         is_async = inspect.iscoroutinefunction(source) or inspect.isasyncgenfunction(source)
         start = self._start_async if is_async or isinstance(source, AsyncIterable) else self._start
@@ -60,8 +76,7 @@ class Copier:
         await call_back(start, pipeline, on_cancel=pipeline.seal, in_caller=self._in_caller)
         if rest := self._chunks.rest():
             await pipeline.put(rest)
-        if self._chunks.failure:
-            raise self._chunks.failure
+        self._chunks.require_finished()
 
     async def release(self) -> None:
         """Closes a source that was never read, because it may hold a connection to the model."""
@@ -102,6 +117,9 @@ class Copier:
             stack.push_async_callback(_close_async, source)
             count = 0
             async for chunk in source:
+                results = self._chunks.observe(chunk)
+                if results and self._on_tool:
+                    await run_async(until(self._on_tool(results), pipeline.ended))
                 if not (data := self._chunks.data_of(chunk)):
                     pipeline.check()
                 elif not pipeline.try_put(data):
@@ -119,6 +137,9 @@ class Copier:
             stack.callback(_close, source)
             _require_chunks(source)
             for chunk in [source] if isinstance(source, str | bytes | bytearray) else source:
+                results = self._chunks.observe(chunk)
+                if results and self._on_tool:
+                    _wait_for(until(self._on_tool(results), pipeline.ended))
                 if data := self._chunks.data_of(chunk):
                     pipeline.put_blocking(data)
                 else:

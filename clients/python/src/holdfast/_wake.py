@@ -195,11 +195,14 @@ class Wake:
                 is_turn_over = name in self._progress and time.monotonic() >= deadline
                 if is_turn_over or not await self._call(self._handling.handler, message, name, attempt):
                     return False
-                self._progress[name] = message.next
+                state = self._jobs[name]
+                # Within the wake's range, the next message would move the progress back.
+                is_last = byte_offset(message.next) >= byte_offset(tail)
+                self._progress[name] = state.handled_up_to if is_last and state.handled_up_to else message.next
                 attempt = 1
                 # Saves the progress now. Otherwise a death in the next job would add to the failures of this one, and
                 # park the stream.
-                if self._jobs[name].was_retried and share != FOREVER:
+                if state.was_retried and share != FOREVER:
                     deadline = -FOREVER
             offset = page.headers["stream-next-offset"]
         if stream.get("closed") and self._handling.on_close:

@@ -232,6 +232,22 @@ class Pipeline:
         if last := self._last:
             await Receipt(self, last)
 
+    async def claim(self, seq: str, first_seq: str) -> None:
+        """Raises the `Stream-Seq` between two appends, on the I/O thread. A rejection fails the writer.
+
+        `first_seq` replaces that of the first append, if there has been none.
+        """
+        # The claim would fence a first append that is in flight.
+        await self.flush()
+        self.check()
+        try:
+            await self._target.transport.write(self._target.claim(seq, FOREVER))
+        except HoldfastError as error:
+            self._fail(error)
+            raise
+        if self._first_seq is not None:
+            self._first_seq = first_seq
+
     def seal(self) -> None:
         """Rejects further appends."""
         with self._lock:

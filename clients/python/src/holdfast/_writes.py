@@ -4,13 +4,13 @@ import math
 import re
 import uuid
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import quote
 
 from ._batch import is_item_header
 from ._call import FOREVER, Call, Reply, unknown_outcome
-from ._errors import HoldfastError, StreamClosed, close_reason_of, require
+from ._errors import CutShort, FailResponse, HoldfastError, StreamClosed, close_reason_of, require
 from ._tokens import Token
 from ._transport import Transport
 from ._wire import JSON, QUALIFIED, encode, is_json, media_type, stream_path
@@ -26,10 +26,19 @@ class Ending:
     close_reason: str
     """`complete`, `failed`, `cancelled` or `abandoned`."""
     offset: str
+    finish_reason: str | None = None
+    """With `failed`: the provider's reason, if a limit or a filter has cut the answer short."""
 
 
 def ending_of(headers: Mapping[str, str]) -> Ending:
     return Ending(close_reason_of(headers), headers["stream-next-offset"])
+
+
+def ending_after(failure: FailResponse | None, ending: Ending) -> Ending:
+    """Adds the finish reason to the ending of an answer that was cut short."""
+    if isinstance(failure, CutShort) and ending.close_reason == "failed":
+        return replace(ending, finish_reason=failure.finish_reason)
+    return ending
 
 
 def producer_of(key: str | None) -> str:
