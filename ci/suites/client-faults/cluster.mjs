@@ -40,14 +40,14 @@ export async function startCluster() {
     return Math.min(200 + 5 * recent[recent.length >> 1], 2000);
   }
 
-  /** Repeats an idempotent request below `/v1/stream/` until a node has executed it. */
+  /** Repeats an idempotent request until a node has executed it. A relative path is below `/v1/stream/`. */
   async function request(method, path, body, extra) {
     const headers = { authorization: AUTHORIZATION, "content-type": "application/json", ...extra };
     return until(`${method} ${path}`, async () => {
       const [asked, sentAt] = [node, performance.now()];
       const init = { method, headers, body: JSON.stringify(body), signal: AbortSignal.timeout(5000) };
       try {
-        const response = await fetch(`${server.urls[asked]}/v1/stream/${path}`, init);
+        const response = await fetch(server.urls[asked] + (path.startsWith("/") ? path : `/v1/stream/${path}`), init);
         const text = await response.text();
         latencies.push(performance.now() - sentAt);
         if (response.status < 500) return { ok: response.ok, headers: response.headers, text };

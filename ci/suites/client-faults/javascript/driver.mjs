@@ -40,6 +40,19 @@ async function read(updates, position, call) {
   }
 }
 
+/** The model of a chat does what `next()` says. */
+async function* chatModel(call, model, once) {
+  for await (const { value, once: key, status } of pull(call, model)) {
+    if (status) throw Object.assign(new Error("the provider has rejected the request"), { status });
+    if (key) {
+      const result = await once(key, (idempotencyKey) => call("step", { model, key, idempotencyKey }));
+      await call("stepped", { model, result });
+    } else {
+      yield value;
+    }
+  }
+}
+
 const chatOf = ({ holdfast, stream, subscription }) => holdfast.chat(stream, { subscription });
 
 const COMMANDS = {
@@ -106,12 +119,21 @@ const COMMANDS = {
   answer({ holdfast, stream, subscription, contentType }, call) {
     const shutdown = new AbortController();
     void call("stopped").then(() => shutdown.abort());
-    const generate = async (messages, _, { id }) => pull(call, await call("generate", { question: id, messages }));
+    async function generate(messages, _, { id: question, turns: branch, once }) {
+      const turns = branch.map(({ id, prompt, input = null, decisions = null }) => ({ id, prompt, input, decisions }));
+      return chatModel(call, await call("generate", { question, messages, turns }), once);
+    }
     return holdfast.answer(stream, generate, { subscription, contentType, signal: shutdown.signal, onError() {} });
   },
-  question: (fields) => chatOf(fields).ask(fields.question, fields.question),
+  question: (fields) => chatOf(fields).ask(fields.question, fields.input, { parent: fields.parent }),
+  decide: (fields) => chatOf(fields).decide(fields.question, fields.decisions),
+  delete: (fields) => chatOf(fields).delete(),
   stop: async (fields) => (await chatOf(fields).stop(fields.question)).closeReason,
-  turns: async (fields) => (await chatOf(fields).read()).map(({ id, text, closeReason = null }) => ({ id, text, outcome: closeReason })),
+  async turns(fields) {
+    const turns = await chatOf(fields).read();
+    return turns.map(({ id, prompt, text, closeReason: outcome = null, finishReason = null }) =>
+      ({ id, prompt, text, outcome, finishReason }));
+  },
   async events(fields, call) {
     for await (const event of chatOf(fields).follow({ after: fields.after })) if (await call("event", event)) break;
   },

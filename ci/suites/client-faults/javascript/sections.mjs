@@ -9,6 +9,7 @@ import { buffer, text } from "node:stream/consumers";
 import { Holdfast } from "@holdfast/client";
 
 import { accessToken } from "../cluster.mjs";
+import { readMessages, turnsIn } from "../programs/chat/stored.mjs";
 import { until } from "../wait.mjs";
 
 const values = (messages) => messages.map(({ value }) => value);
@@ -31,6 +32,12 @@ async function feed({ cluster, ticks }, stream) {
   await cluster.send("PUT", stream);
   for await (const tick of ticks()) await cluster.append(stream, { text: `${tick}` });
   return (await cluster.read(stream)).values;
+}
+
+/** The record of the only question of a chat. */
+async function answerIn({ cluster }, chat) {
+  const [{ record }] = turnsIn(await readMessages(cluster, chat));
+  return { values: record.values, outcome: record.closeReason };
 }
 
 async function sees(seen, expected) {
@@ -73,7 +80,7 @@ export const SECTIONS = {
       const { shutdown, worker } = await backend({ generate }, "{ shutdown, worker }");
       const logged = [];
       await page({ holdfast: context.holdfast, shutdown, worker, console: { log: (line) => logged.push(line) } });
-      const { values, outcome } = await context.cluster.read("readme-answers/ann/question-1");
+      const { values, outcome } = await answerIn(context, "readme/ann");
       assert.deepEqual(logged, [values.join("")]);
       // The faults can use up the attempts.
       if (outcome !== "failed") assert.deepEqual([logged, outcome], [[model.text], "complete"]);
@@ -108,7 +115,7 @@ export const SECTIONS = {
       }
       const scope = { holdfast: context.holdfast, generate, questionId: "1", shutdown: new AbortController() };
       const shown = await block(scope, "text");
-      const { values, outcome } = await context.cluster.read("support-answers/ann/1");
+      const { values, outcome } = await answerIn(context, "support/ann");
       assert.equal(shown, values.join(""));
       // The faults can use up the attempts.
       if (outcome !== "failed") assert.deepEqual([shown, outcome], [model.text, "complete"]);

@@ -53,24 +53,73 @@ function checkAfter(change) {
   return check({ ...history, calls, readers: Object.values(history.readers) });
 }
 
-/** Adds a correct chat with two turns, and returns its record. */
+const DECISIONS = [{ toolCallId: "approval", approved: true }];
+
+/**
+ * Adds a correct chat, and returns its record. The answer to q0 takes two attempts, calls a protected tool and asks for an
+ * approval. q1 is a new root, and is stopped.
+ */
 function addChat(h) {
-  const turns = () => [{ id: "q0", text: "ab", outcome: "complete" }, { id: "q1", text: "c", outcome: "cancelled" }];
+  const input = (id) => ({ type: "tool-input-available", toolCallId: id, toolName: "order", input: id });
+  const ordered = () => [input("k"), { type: "tool-output-available", toolCallId: "k", output: "k of model 0" }];
+  const answer = () => [...ordered(), "[1.1]", input("approval"), { type: "tool-approval-request", toolCallId: "approval" }];
+  const tool = (at) => ({ key: "k", isProtected: true, result: "k of model 0", returnedAt: at, reportedAt: at + 1 });
   const user = (content) => ({ role: "user", content });
+  const turn = (id, prompt, fields) => ({ id, prompt, input: null, decisions: null, ...fields });
+  const model = (number, question, prompt, fields) => ({
+    number, question, prompt, life: 0, client: "a", beganAt: 10 * number, endedAt: 10 * number + 5, tools: [],
+    messages: [user(prompt)], turns: [turn(question, prompt)], ...fields,
+  });
+  const content = '[Tool call: order "k"]\n\n[Tool result: order "k of model 0"]\n\n[1.1]\n\n[Tool call: order "approval"]';
   const models = [
-    { question: "q0", messages: [user("q0")], text: "ab", isComplete: true },
-    { question: "q1", messages: [user("q0"), { role: "assistant", content: "ab" }, user("q1")], text: "cd" },
+    model(0, "q0", "first", { values: ordered(), tools: [{ ...tool(1), hasRun: true, idempotencyKey: "x" }], ending: "error" }),
+    model(1, "q0", "first", { values: answer(), tools: [tool(11)], ending: "complete" }),
+    model(2, "d", "first", {
+      messages: [user("first"), { role: "assistant", content }, user("[Tool call approved: order]")],
+      turns: [turn("q0", "first"), turn("d", "", { decisions: DECISIONS })],
+      values: ["[2.0]"],
+      ending: "complete",
+    }),
+    model(3, "q1", "second", { turns: [turn("q1", "second", { input: { text: "second" } })], values: ["[3.0]", "[3.1]"] }),
   ];
-  h.program.chat = { questions: [{ id: "q0" }, { id: "q1" }] };
-  h.calls.ask = call("question", "chat", 1, { question: "q1" });
-  h.calls.turns = call("turns", "chat", 10, { result: [turns()[0], { id: "q1", text: "", outcome: null }] });
-  h.calls.chatStop = call("stop", "chat", 20, { question: "q1" });
+  const messages = [
+    { id: "q0", prompt: "first", token: "t0" },
+    { answer: "q0", token: "t0", closeReason: "complete", attempt: "1", values: answer() },
+    { id: "d", parent: "q0", decisions: DECISIONS, token: "t1" },
+    { answer: "d", token: "t1", closeReason: "complete", values: ["[2.0]"] },
+    { id: "q1", input: { text: "second" }, parent: null, token: "t2" },
+    { answer: "q1", token: "t2", closeReason: "cancelled", attempt: "3", values: ["[3.0]"] },
+  ];
+  const turns = () => [["q0", "first", "[1.1]", "complete"], ["d", "", "[2.0]", "complete"], ["q1", "second", "[3.0]", "cancelled"]]
+    .map(([id, prompt, text, outcome]) => ({ id, prompt, text, outcome, finishReason: null }));
   const trimmed = () => ({ id: "trimmed", text: "", outcome: "failed" });
-  h.calls.lossyTurns = call("turns", "lossy", 10, { result: [trimmed()] });
+  const denial = [{ toolCallId: "approval", approved: false }];
+  h.program.chat = { lives: [{ questions: [{ id: "q0" }, { id: "q1" }] }] };
+  Object.assign(h.calls, {
+    ask: call("question", "chat", 1, { question: "q0", input: "first" }),
+    rival: call("question", "chat", 1, { question: "q0", input: "other", error: { code: "question_exists" } }),
+    edit: call("question", "chat", 25, { question: "q1", input: { text: "second" }, parent: null }),
+    approve: call("decide", "chat", 18, { question: "q0", decisions: DECISIONS, result: "d" }),
+    deny: call("decide", "chat", 18, { question: "q0", decisions: denial, error: { code: "already_decided" } }),
+    turns: call("turns", "chat", 31, { result: turns().with(2, { id: "q1", prompt: "second", text: "", outcome: null }) }),
+    chatStop: call("stop", "chat", 40, { question: "q1", result: "cancelled" }),
+    lossyTurns: call("turns", "lossy", 10, { result: [trimmed()] }),
+  });
   h.losses = [{ ...trimmed(), id: "skipped" }, trimmed(), "deleted", { id: "new", text: "whole", outcome: "complete" }];
-  h.chat = { models, followed: [turns()], turns: turns() };
+  h.chat = { models, messages, readers: [{ turns: turns(), discarded: [] }], scratch: [] };
   return h.chat;
 }
+
+/** A change of a history that has a chat. */
+const inChat = (change) => (h) => change(addChat(h), h);
+
+/** The second attempt runs the step again. `first` changes what is known of the first run. */
+function repeatStep({ models }, first) {
+  Object.assign(models[0].tools[0], first);
+  Object.assign(models[1].tools[0], { hasRun: true, idempotencyKey: "x" });
+}
+
+const leave = (name, fields) => inChat((chat) => chat.scratch.push({ name, incarnation: "9", hasTtl: true, ...fields }));
 
 /** Ends the plain response in another way. */
 function endPlain(h, outcome, fields) {
@@ -97,6 +146,15 @@ function exceedLimit(h) {
 
 const LEGITIMATE = {
   "a chat": addChat,
+  "a step that runs again after a death before its result": inChat((chat) => {
+    repeatStep(chat, { returnedAt: undefined, reportedAt: undefined });
+  }),
+  "a step that runs again after a fault before its report": inChat((chat, h) => {
+    h.program.faults = "proxy";
+    repeatStep(chat, { reportedAt: undefined });
+  }),
+  "an attempt after a death before the close": inChat(({ models }) => Object.assign(models[0], { ending: 403, diedAt: 6 })),
+  "a buffer that a late stop has created": leave("q1.t2"),
   "an error of a dead worker": (h) => Object.assign(h.calls.writer, { hasDied: true, error: { code: "client_dead" } }),
   "an attempt after a shutdown": (h) => {
     exceedLimit(h);
@@ -211,26 +269,84 @@ const DEFECTS = {
     "a gap in discarded output": (h) => (h.readers.answer.updates[0].values = ["v"]),
     "a discard without attempts": (h) => (h.readers.plain = reader("plain", [{ type: "deleted" }, update(["ab"], "complete")])),
   },
-  "chat-turns": {
-    "a question that is stored twice": (h) => addChat(h).turns.push(h.chat.turns[0]),
-    "a truncated answer": (h) => (addChat(h).turns[0].text = "a"),
-    "a stop of the wrong question": (h) => (addChat(h).turns[0].outcome = "cancelled"),
-    "a failure without faults": (h) => (addChat(h).turns[0].outcome = "failed"),
-    "text of no model": (h) => (addChat(h).turns[1].text = "d"),
+  "chat-questions": {
+    "a question that is stored twice": inChat(({ messages }) => messages.push(messages[0])),
+    "a lost parent": inChat(({ messages }) => delete messages[4].parent),
+    "other content that is accepted": inChat((_, h) => delete h.calls.rival.error),
+    "equal content that is rejected": inChat((_, h) => (h.calls.rival.input = "first")),
+    "a parent that is not found": inChat((_, h) => (h.calls.edit.error = { code: "parent_not_found" })),
   },
-  "chat-conversation": {
-    "a missing turn": (h) => addChat(h).models[1].messages.splice(0, 2),
+  "chat-records": {
+    "a question without a record": inChat(({ messages }) => messages.pop()),
+    "a second record": inChat(({ messages }) => messages.push({ ...messages[1] })),
+    "the record of a deleted question": inChat(({ messages }) => messages.push({ ...messages[1], token: "old" })),
+  },
+  "chat-decisions": {
+    "a second decision": inChat(({ messages }) => messages.push({ ...messages[2], token: "t3" })),
+    "two winners": inChat((_, h) => Object.assign(h.calls.deny, { error: undefined, result: "d" })),
+    "a winner that is told it has lost": inChat((_, h) => (h.calls.approve.error = { code: "already_decided" })),
+    "an open call that takes no decision": inChat((_, h) => (h.calls.deny.error.code = "call_not_open")),
   },
   "chat-reads": {
-    "a reader that skips a turn": (h) => addChat(h).followed[0].shift(),
-    "a read that misses a question": (h) => addChat(h) && h.calls.turns.result.pop(),
-    "a read of an incomplete answer": (h) => addChat(h) && (h.calls.turns.result[0].text = "a"),
+    "a reader that skips a turn": inChat(({ readers }) => readers[0].turns.shift()),
+    "a read that misses a question": inChat((_, h) => h.calls.turns.result.pop()),
+    "a read of an incomplete answer": inChat((_, h) => (h.calls.turns.result[0].text = "")),
+    "a stop with another ending": inChat((_, h) => (h.calls.chatStop.result = "complete")),
+  },
+  "chat-succession": {
+    "a stored answer of the deleted chat": inChat(({ models }) => (models[1].prompt = "deleted")),
+    "an open answer of another question": inChat((_, h) => (h.calls.turns.result[2].text = "[0.0]")),
+    "a new answer below a deleted question": inChat(({ readers }) => {
+      readers[0].discarded.push({ id: "q0", prompt: "deleted", text: "[1.1]" });
+    }),
+  },
+  "chat-cleanup": {
+    "a buffer that remains": leave("q0.t0"),
+    "steps that remain": leave("q0.t0.steps"),
+    "the folded buffer of a stopped question": leave("q1.t2", { incarnation: "3" }),
+    "a late buffer without a TTL": leave("q1.t2", { hasTtl: false }),
   },
   "chat-losses": {
     "a trimmed answer that is followed as complete": (h) => addChat(h) && (h.losses[1].outcome = "complete"),
     "a trimmed question without an ending": (h) => addChat(h) && h.losses.shift(),
     "a read of the rest of an answer": (h) => addChat(h) && (h.calls.lossyTurns.result[0].text = "delete it."),
     "a deletion that is not reported": (h) => addChat(h) && h.losses.splice(2, 1),
+  },
+  "chat-answers": {
+    "a truncated answer": inChat(({ messages }) => (messages[3].values = ["[2."])),
+    "a stop of the wrong question": inChat(({ messages }) => (messages[3].closeReason = "cancelled")),
+    "a failure without faults": inChat(({ messages }) => (messages[3].closeReason = "failed")),
+    "a cut answer that is complete": inChat(({ models }) => (models[2].ending = "cut")),
+    "a cut answer without its reason": inChat(({ models, messages }) => {
+      models[2].ending = "cut";
+      messages[3].closeReason = "failed";
+    }),
+    "text of no model": inChat(({ messages }) => (messages[5].values = ["other"])),
+  },
+  "chat-conversation": {
+    "a missing turn": inChat(({ models }) => models[2].messages.splice(0, 2)),
+    "a missing tool result": inChat(({ models }) => (models[2].messages[1].content = "[1.1]")),
+    "a turn of another branch": inChat(({ models }) => models[3].turns.unshift(models[0].turns[0])),
+    "a lost input": inChat(({ models }) => (models[3].turns[0].input = null)),
+  },
+  "no-repeated-tool": {
+    "a step that has returned": inChat((chat) => repeatStep(chat, { reportedAt: undefined })),
+    "a reported step, despite faults": inChat((chat, h) => {
+      h.program.faults = "proxy";
+      repeatStep(chat);
+    }),
+    "a reported tool without protection": inChat((chat) => repeatStep(chat, { isProtected: false, returnedAt: undefined })),
+  },
+  "step-identity": {
+    "the result of another question": inChat(({ models }) => (models[1].tools[0].result = "k of model 3")),
+    "an idempotency key that changes": inChat(({ models }) => Object.assign(models[1].tools[0], { hasRun: true, idempotencyKey: "y" })),
+    "an idempotency key of two questions": inChat(({ models }) => {
+      models[3].tools.push({ ...models[0].tools[0], result: "k of model 3" });
+    }),
+  },
+  "no-attempt-after-permanent-error": {
+    "an attempt after a rejection": inChat(({ models }) => (models[0].ending = 403)),
+    "an attempt after a limit": inChat(({ models }) => (models[0].ending = "cut")),
   },
 };
 

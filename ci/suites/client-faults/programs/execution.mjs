@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { seeded } from "../random.mjs";
-import { Chat } from "./chat.mjs";
+import { Chat } from "./chat/chat.mjs";
 import { Client } from "./client.mjs";
 import { CLIENTS } from "./generator.mjs";
 import { runLoop } from "./loop.mjs";

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 
 import { PROXY_FAULTS } from "../proxy.mjs";
 import { seeded } from "../random.mjs";
+import { drawChat } from "./chat/generator.mjs";
 
 export const CLIENTS = ["a", "b"];
 export const QUEUES = ["queue0", "queue1"];
@@ -32,28 +33,6 @@ function addMishaps(seed, questions) {
     question.deaths = isMortal ? times(3, () => (chance(0.5) ? death() : null)) : [];
   }
   return questions.some(({ deaths }) => deaths?.some(Boolean));
-}
-
-/** A chat of `answer()` and `chat()`, for some seeds. It has a random stream of its own, so each seed keeps its other steps. */
-function drawChat(seed) {
-  const { below, chance, pick } = seeded(seed, "chat");
-  if (chance(0.5)) return undefined;
-  const questions = times(2 + below(3), (index) => ({ id: `q${index}`, chunks: below(5), failsOnce: chance(0.3) }));
-  const draw = (count, op, question) => times(count, () => ({ op, question, atMs: below(SPAN_MS), client: pick(CLIENTS) }));
-  const steps = [
-    ...questions.flatMap(({ id }) => [...draw(1 + below(2), "question", id), ...draw(pick([0, 0, 1]), "stop", id)]),
-    ...draw(1 + below(2), "answer"),
-    ...draw(1 + below(2), "events"),
-    ...draw(below(3), "turns"),
-  ];
-  const isJson = chance(0.5);
-  // The model retracts its output when this many of its chunks remain.
-  for (const question of isJson ? questions : []) question.retractsAt = below(question.chunks + 1);
-  // Only the stop ends such an answer, and the later questions depend on it.
-  const isStopped = ({ id }) => steps.some(({ op, question }) => op === "stop" && question === id);
-  for (const question of questions.filter(isStopped)) question.fallsSilent = chance(0.7);
-  const losses = { client: pick(CLIENTS), lastAnswer: pick(["queued", "running"]), delayMs: below(300) };
-  return { questions, steps, losses, contentType: isJson ? "application/json" : "text/plain" };
 }
 
 export function generate(seed) {
@@ -137,5 +116,7 @@ export function generate(seed) {
   const hasDeaths = hasJobs && addMishaps(seed, questions);
 
   const proxy = { latencyMs: pick([0, 20, 100]), losesFirstWrites: isFaulty && chance(0.4), rejectsBatches: isFaulty && chance(0.25) };
-  return { seed, faults, proxy, hasJobs, hasDeaths, jobTimeoutMs, rooms, questions, chat: drawChat(seed), steps: steps.sort((a, b) => a.atMs - b.atMs) };
+  const chat = drawChat(seed, CLIENTS, SPAN_MS);
+  steps.sort((a, b) => a.atMs - b.atMs);
+  return { seed, faults, proxy, hasJobs, hasDeaths, jobTimeoutMs, rooms, questions, chat, steps };
 }

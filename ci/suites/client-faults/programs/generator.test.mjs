@@ -33,15 +33,34 @@ test("every fault occurs, but none in a program without faults", () => {
   assert.deepEqual(faultsAt("none"), new Set());
 });
 
-test("chats have every kind of call, and each has a worker and a reader", () => {
-  const kinds = programs.flatMap(({ chat }) => (chat ? [new Set(chat.steps.map(({ op }) => op))] : []));
-  assert(kinds.some((ops) => ops.size === 5));
-  assert(kinds.every((ops) => ops.has("answer") && ops.has("events")));
+const chats = programs.flatMap(({ chat }) => chat ?? []);
+const questionsOf = ({ lives }) => lives.flatMap(({ questions }) => questions);
+
+test("chats have every kind of call, parent, action, ending and death", () => {
+  const drawn = (values) => [...new Set(values.map(String))].sort().join(" ");
+  const questions = chats.flatMap(questionsOf);
+  const steps = chats.flatMap(({ lives }) => lives.flatMap((life) => life.steps));
+  assert.equal(drawn(steps.map(({ op, isRival }) => (isRival ? "rival" : op))), "decide question rival stop turns");
+  assert.equal(drawn(questions.map(({ parent }) => parent?.[0] ?? parent)), "null q undefined");
+  assert.equal(drawn(questions.flatMap(({ script }) => script.actions)), "approval once retraction text tool");
+  assert.equal(drawn(questions.map(({ script }) => script.ending)), "400 403 complete cut silent");
+  assert.equal(drawn(chats.flatMap(({ deaths }) => deaths.map(({ after }) => after))), "ending model start tool");
 });
 
-test("models retract output, in JSON answers only", () => {
-  const retracts = ({ chat }) => chat?.questions.some(({ chunks, retractsAt }) => retractsAt < chunks);
-  assert.deepEqual(new Set(programs.filter(retracts).map(({ chat }) => chat.contentType)), new Set(["application/json"]));
+test("a successor has the ids of the deleted chat, and stops each that may be silent", () => {
+  const deleted = chats.filter(({ deletion }) => deletion);
+  assert(deleted.length > 0);
+  for (const { lives: [first, successor] } of deleted) {
+    for (const [index, { id, script }] of first.questions.entries()) {
+      assert.equal(successor.questions[index].id, id);
+      assert(script.ending !== "silent" || successor.steps.some(({ op, question }) => op === "stop" && question === id));
+    }
+  }
+});
+
+test("a text answer has only text and steps", () => {
+  const questions = chats.filter(({ contentType }) => contentType === "text/plain").flatMap(questionsOf);
+  assert.deepEqual(new Set(questions.flatMap(({ script }) => script.actions)), new Set(["text", "once"]));
 });
 
 test("handlers catch errors, and workers die before and after the call of the model", () => {

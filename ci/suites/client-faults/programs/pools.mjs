@@ -6,10 +6,10 @@ import { CLIENTS, QUEUES } from "./generator.mjs";
 import { IDLE_MS } from "./question.mjs";
 
 /** Shorter than the longest partition, which is then a crash as far as the cluster can tell. */
-const LEASE_MS = 4000;
+export const LEASE_MS = 4000;
 /** When a program has run for this long, its lease and its job timeout grow by this factor. */
-const SLOW_MS = 30_000;
-const SLOW_FACTOR = 4;
+export const SLOW_MS = 30_000;
+export const SLOW_FACTOR = 4;
 const STATUS_INTERVAL_MS = 300;
 
 export class Pools {

@@ -61,7 +61,8 @@ export class Question {
     if (execution.now() < model.startedAt + silenceMs || (isExhausted && ending === "silent")) return sleep(SILENT_DELTA_MS, "");
     await sleep(isExhausted && ending === "endless" ? execution.cluster.paceMs() : execution.random.below(pauseMs));
     if (isExhausted && ending !== "endless") {
-      model.ending = ending;
+      // A source without any output is not complete.
+      model.ending = model.text === "" ? "error" : ending;
       if (ending === "error") throw new ScriptedError("the model has failed");
       return null;
     }

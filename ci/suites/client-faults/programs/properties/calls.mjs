@@ -1,9 +1,12 @@
 // Each call returns, and fails only for a reason that the program has given it.
+import { CONFLICTS } from "../chat/chat.mjs";
 
 /** Unlike loops, writers and responses, these may give up at the error page of a proxy. `answer` and `events` include such calls. */
-const SINGLE_CALLS = ["create", "append", "read", "cancel", "question", "stop", "turns", "answer", "events"];
+const SINGLE_CALLS = [
+  "create", "append", "read", "cancel", "question", "decide", "stop", "delete", "turns", "answer", "events",
+];
 const LOOPS = ["history", "follow", "work", "answer", "events"];
-const WRITES = ["append", "write", "respond", "cancel", "question", "stop", "answer"];
+const WRITES = ["append", "write", "respond", "cancel", "question", "decide", "stop", "delete", "answer"];
 /** A timer of the driver may fire early by the suite's clock, because an event loop caches the time. */
 const TIMER_SLACK_MS = 100;
 
@@ -26,6 +29,8 @@ function mayFail(history, call, { code }) {
   if (isInterrupted(call) || call.hasDied) return true;
   if (["user_changed", "outcome_unknown"].includes(code) && WRITES.includes(op) && overlapsReset(history, call)) return true;
   if (op === "cancel" && ["stream_not_found", "incarnation_mismatch"].includes(code)) return !call.create;
+  // The properties of chats judge these.
+  if (["question", "decide"].includes(op) && CONFLICTS.includes(code)) return true;
   if (op !== "respond") return SINGLE_CALLS.includes(op) && history.program.faults !== "none";
   if (code === "stream_exists") return !call.maxAttempts && !model;
   // On a slow machine, any job can lose its lease.
