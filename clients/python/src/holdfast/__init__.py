@@ -1,9 +1,11 @@
 """Client for Holdfast: `AsyncHoldfast` for asyncio, and `Holdfast` for blocking code."""
 
-from ._blocking import Chat, Holdfast, Stream, Subscription, Writer
+from ._blocking import Chat, Chats, Holdfast, Stream, Subscription, Writer
 from ._chat import AsyncChat, ChatEvent
+from ._chat_answering import QuestionContext
+from ._chat_starlette import serve_chat
 from ._chat_turns import Turn
-from ._chat_worker import QuestionContext
+from ._chats import AsyncChats, ListedChat
 from ._client import AsyncHoldfast
 from ._errors import (
     AccessDenied,
@@ -34,6 +36,7 @@ from ._writes import Ending
 __all__ = [
     "AccessDenied",
     "AsyncChat",
+    "AsyncChats",
     "AsyncFollow",
     "AsyncHistory",
     "AsyncHoldfast",
@@ -42,6 +45,7 @@ __all__ = [
     "AsyncWriter",
     "Chat",
     "ChatEvent",
+    "Chats",
     "Conflict",
     "Ending",
     "FailResponse",
@@ -52,6 +56,7 @@ __all__ = [
     "InvalidRequest",
     "InvalidWebhook",
     "Job",
+    "ListedChat",
     "Message",
     "NotFound",
     "OutcomeUnknown",
@@ -71,4 +76,5 @@ __all__ = [
     "Webhook",
     "Writer",
     "require_finished",
+    "serve_chat",
 ]

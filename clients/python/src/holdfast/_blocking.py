@@ -6,8 +6,10 @@ from typing import Any, Concatenate, TypeVar, overload
 
 from typing_extensions import Self, Unpack
 
-from ._chat import LAST, AsyncChat, ChatEvent
+from ._chat import AsyncChat, ChatEvent
+from ._chat_turns import LAST
 from ._chat_worker import AnswerOptions, AsyncReceiver, Generate, PoolOptions, Receiver
+from ._chats import AsyncChats
 from ._client import AsyncHoldfast, Client
 from ._loops import Follow, History
 from ._runtime import Coro, Remote, T, io_loop, run_blocking, shared_loop
@@ -98,9 +100,12 @@ class Chat:
         self.name = chat.name
         self._async = chat
 
-    answer_stream = _converted(AsyncChat.answer_stream, str)
     ask = _blocking(AsyncChat.ask)
+    decide = _blocking(AsyncChat.decide)
     stop = _blocking(AsyncChat.stop)
+    rename = _blocking(AsyncChat.rename)
+    fork = _blocking(AsyncChat.fork)
+    delete = _blocking(AsyncChat.delete)
     read = _blocking(AsyncChat.read)
 
     def follow(
@@ -129,6 +134,15 @@ class Chat:
             Remote(io_loop(), close(), None)
 
 
+class Chats:
+    def __init__(self, chats: AsyncChats) -> None:
+        self.name = chats.name
+        self._async = chats
+
+    list = _blocking(AsyncChats.list)
+    delete = _blocking(AsyncChats.delete)
+
+
 class Holdfast(Client):
     """A blocking client of one cluster. All durations are in seconds. It may be shared by threads."""
 
@@ -142,6 +156,7 @@ class Holdfast(Client):
     stream = _converted(AsyncHoldfast.stream, Stream)
     subscription = _converted(AsyncHoldfast.subscription, Subscription)
     chat = _converted(AsyncHoldfast.chat, Chat)
+    chats = _converted(AsyncHoldfast.chats, Chats)
     history = _converted(
         AsyncHoldfast.history, lambda history: History(history._reader, history.stream, history._heartbeat)
     )

@@ -1,37 +1,108 @@
-"""The conversation that a model gets with a question."""
+"""A branch as the text messages that every provider accepts: none is blank, and the roles alternate. No I/O."""
+
+from typing import Any
 
 from . import _json
-from ._call import Call
-from ._chat_turns import load_turns
-from ._transport import Transport
-from ._wire import AS_MESSAGES, Message, byte_offset, messages_of, stream_path
+from ._chat_layout import Decision, fields_of, parts_of_input
+from ._chat_turns import StoredTurn
+from ._chat_values import content_of, is_blank, without_retracted
 
 Conversation = list[dict[str, str]]
+# By the id of the call.
+_ToolNames = dict[str, object]
+
+EMPTY_QUESTION = "[Empty message.]"
+CONTINUE = "[Continue.]"
 
 
-async def conversation_of(transport: Transport, chat: str, question: Message, turns: int) -> Conversation:
-    """The question, preceded by those of the last `turns` turns that have an answer."""
-    earlier = await _messages_before(transport, chat, question.offset, turns)
+def without_rejected(branch: list[StoredTurn]) -> list[StoredTurn]:
+    """The turns that a model may get. The last is the question."""
+    kept = []
+    # The page may continue a refused question, which then remains refused.
+    is_dropped = False
+    for turn in branch[:-1]:
+        if "decisions" not in turn:
+            is_dropped = bool(turn.get("rejected"))
+        if not is_dropped:
+            kept.append(turn)
+    return kept + branch[-1:]
+
+
+def values_of_model(turn: StoredTurn) -> list[Any]:
+    """The values that the model has written. A string in a failed answer may be the application's message."""
+    may_have_message = turn.get("closeReason") == "failed" and not turn.get("finishReason")
+    return [value for value in without_retracted(turn["values"]) if not (may_have_message and isinstance(value, str))]
+
+
+def notice_of(turn: StoredTurn) -> str:
+    """Stands in for an answer without content."""
+    return "[The user stopped this answer.]" if turn.get("closeReason") == "cancelled" else "[There was no answer.]"
+
+
+def note_of_file(part: dict[str, Any]) -> str:
+    return f"[File: {_json.serialize(part.get('filename', part.get('mediaType'))).decode()}]"
+
+
+def conversation_of(branch: list[StoredTurn]) -> Conversation:
+    names: _ToolNames = {}
+    turns = without_rejected(branch)
     messages = []
-    loaded_turns = await load_turns(transport, chat, earlier)
-    for loaded in loaded_turns:
-        turn = loaded.turn
-        # A failed answer may end with a message for the page, which the model has not written.
-        if turn.text and turn.close_reason in ("complete", "cancelled"):
-            messages += [{"role": "user", "content": turn.prompt}, {"role": "assistant", "content": turn.text}]
-    return [*messages, {"role": "user", "content": question.value["prompt"]}]
+    for turn in turns:
+        messages.append({"role": "user", "content": _text_of_question(turn, names)})
+        if turn is not turns[-1]:
+            messages.append({"role": "assistant", "content": _text_of_answer(turn, names) or notice_of(turn)})
+    return messages
 
 
-async def _messages_before(transport: Transport, chat: str, before: str, count: int) -> list[Message]:
-    """Unlike `read()`, this does not depend on the length of the chat, or on the questions that are queued."""
-    if count == 0 or byte_offset(before) == 0:
-        return []
-    messages: list[Message] = []
-    start: dict[str, object] = {"tail": count}
-    while True:
-        response = await transport.send(Call("GET", stream_path(chat), {**start, "before": before, **AS_MESSAGES}))
-        page = messages_of(_json.parse(response.content))
-        messages += page
-        if not page or byte_offset(page[-1].next) >= byte_offset(before):
-            return messages
-        start = {"offset": page[-1].next}
+def _paragraphs(texts: list[str]) -> str:
+    return "\n\n".join(text for text in texts if not is_blank(text))
+
+
+def _text_of_question(turn: StoredTurn, names: _ToolNames) -> str:
+    if "decisions" in turn:
+        return _paragraphs([_text_of_decision(decision, names) for decision in turn["decisions"]]) or CONTINUE
+    files = [part for part in parts_of_input(turn.get("input")) or () if part.get("type") == "file"]
+    return _paragraphs([*map(note_of_file, files), turn["prompt"]]) or EMPTY_QUESTION
+
+
+def _text_of_decision(decision: Decision, names: _ToolNames) -> str:
+    name = names.get(decision["toolCallId"])
+    if "errorText" in decision:
+        return _note("Tool error", name, decision["errorText"])
+    if "output" in decision:
+        return _note("Tool result", name, decision["output"])
+    return _note("Tool call approved" if decision["approved"] else "Tool call denied", name, decision.get("reason"))
+
+
+def _text_of_answer(turn: StoredTurn, names: _ToolNames) -> str:
+    texts = []
+    run: list[Any] = []
+    for value in values_of_model(turn):
+        if tool := _text_of_tool(fields_of(value), names):
+            texts += [content_of(run)["text"], tool]
+            run = []
+        else:
+            run.append(value)
+    return _paragraphs([*texts, content_of(run)["text"]])
+
+
+def _text_of_tool(chunk: dict[str, Any], names: _ToolNames) -> str | None:
+    """It knows the chunks of a UI message stream, and the parts of `fullStream`."""
+    if "toolCallId" not in chunk or chunk.get("preliminary"):
+        return None
+    id = str(chunk["toolCallId"])
+    if "toolName" in chunk:
+        names[id] = chunk["toolName"]
+    match chunk.get("type"):
+        case "tool-input-available" | "tool-call":
+            return _note("Tool call", names.get(id), chunk.get("input"))
+        case "tool-output-available" | "tool-result":
+            return _note("Tool result", names.get(id), chunk.get("output"))
+        case "tool-input-error" | "tool-output-error" | "tool-error":
+            return _note("Tool error", names.get(id), chunk.get("errorText", chunk.get("error")))
+    return None
+
+
+def _note(label: str, tool: object, value: object) -> str:
+    name = tool if isinstance(tool, str) else "unknown"
+    return f"[{label}: {name}]" if value is None else f"[{label}: {name} {_json.serialize(value).decode()}]"

@@ -1,18 +1,20 @@
-"""Loads the answers to many questions in few requests, without waiting for those that are missing or open."""
+"""Finds the answers to questions: in their records, or else in their buffers."""
 
 from dataclasses import dataclass, field
+from types import EllipsisType
 from typing import Any
 
-from . import _json
-from ._call import Call
-from ._chat_layout import answer_stream_of, is_question, substitute_of
-from ._errors import UNEXPECTED_RESPONSE, Unavailable
-from ._positions import UNAVAILABLE, Item
-from ._transport import Transport
-from ._wire import QUALIFIED, Message, byte_offset
+from ._chat_buffers import Buffered, load_buffers
+from ._chat_layout import SUBSTITUTE, Asked, Decision, Outcome, buffer_of, is_inherited, outcome_of
+from ._chat_log import ChatLog, despite_deletion
+from ._chat_values import content_of
+from ._chat_writes import ChatCall
+from ._errors import DELETED, HoldfastError, require
 
-# Each has two streams, which stay below the default of `http.follow_streams`.
-_MAX_QUESTIONS = 100
+StoredTurn = dict[str, Any]
+"""The JSON of a question, with the `values` of its answer and its outcome. It is also what the route sends."""
+
+LAST = 50
 
 
 @dataclass(frozen=True)
@@ -21,122 +23,143 @@ class Turn:
 
     id: str
     prompt: str
+    """The text of its input."""
     text: str
-    """Of a JSON answer: its strings, and the deltas of the AI SDK's text parts, without those of retracted steps."""
+    """Of a JSON answer: its strings, and the text in the chunks of an SDK, without that of retracted steps."""
     parts: list[Any]
     """The values of a JSON answer other than strings."""
     close_reason: str | None
     """`None` while the answer is queued or running."""
     next: str
     """The offset after the question, for `after`."""
-
-
-@dataclass(frozen=True)
-class LoadedTurn:
-    turn: Turn
-    values: list[Any]
-    """The answer as it is stored. A turn lacks the order of strings and parts."""
-    offset: str | None
-    """The offset at which the answer continues, unless its stream is missing or trimmed."""
+    offset: str
+    """The offset of the question, for `before`."""
+    input: Any
+    """`None` if the input is a string."""
+    parent: str | EllipsisType | None
+    """The id of the turn that it follows, `None` for none, or `...` for the question before it."""
+    decisions: list[Decision] | None
+    """Those with which it continues the answer of its parent."""
+    finish_reason: str | None
+    """With `failed`: the provider's reason, if a limit or a filter has cut the answer short."""
+    rejected: bool
+    """With `failed`: the application or the provider has refused the question itself, so no later model gets it."""
 
 
 @dataclass
-class _Answer:
-    chunks: list[Any] = field(default_factory=list)
-    offset: str | None = None
-    close_reason: str | None = None
-    is_trimmed: bool = False
+class LoadedTurn:
+    asked: Asked
+    values: list[Any] = field(default_factory=list)
+    outcome: Outcome = field(default_factory=dict)
+    """It is empty until the answer has ended."""
+    attempt: str | None = None
+    """The incarnation of the buffer that had the values."""
+    buffer: Buffered = field(default_factory=Buffered)
+    """It is empty if the turn has a record or a substitute."""
+
+    def as_stored(self) -> StoredTurn:
+        return {**self.asked.question, "values": self.values, **self.outcome}
+
+    def as_turn(self) -> Turn:
+        question = self.asked.question
+        content = content_of(self.values)
+        return Turn(
+            id=question["id"],
+            prompt=question["prompt"],
+            text=content["text"],
+            parts=content.get("parts", []),
+            close_reason=self.outcome.get("closeReason"),
+            next=self.asked.next,
+            offset=self.asked.offset,
+            input=question.get("input"),
+            parent=question.get("parent", ...),
+            decisions=question.get("decisions"),
+            finish_reason=self.outcome.get("finishReason"),
+            rejected="rejected" in self.outcome,
+        )
 
 
-def content_of(chunks: list[Any]) -> tuple[str, list[Any]]:
-    """The text and the parts of an answer, or of a piece of one that has no retraction."""
-    pieces: list[str] = []
-    step_start = 0
-    for chunk in chunks:
-        if _type_of(chunk) == "start-step":
-            step_start = len(pieces)
-        elif is_retraction(chunk):
-            del pieces[step_start:]
-        else:
-            pieces.append(_text_of(chunk))
-    return "".join(pieces), [chunk for chunk in chunks if not isinstance(chunk, str)]
+@dataclass(frozen=True)
+class Page:
+    turns: list[LoadedTurn]
+    has_older: bool
+    next: str
+    """Where later questions begin. It is empty if the chat does not exist."""
 
 
-def is_retraction(chunk: object) -> bool:
-    """Whether the chunk removes the output since the last `start-step`."""
-    return _type_of(chunk) == "reset-step"
+def is_ending(asked: Asked, close_reason: str | None) -> bool:
+    """Whether the close of a buffer is the ending of its turn.
+
+    Any other is followed by a record, for which readers wait: whoever has seen an ending can then fork or export it. A
+    buffer that a late stop has created is never believed.
+    """
+    return close_reason is not None and (not asked.token or close_reason == "abandoned")
 
 
-def _type_of(chunk: object) -> object:
-    return chunk.get("type") if isinstance(chunk, dict) else None
+def recorded_turn(log: ChatLog, asked: Asked) -> LoadedTurn | None:
+    record = log.record_of(asked)
+    return LoadedTurn(asked, record["values"], outcome_of(record), record.get("attempt")) if record else None
 
 
-def _text_of(chunk: Any) -> str:
-    # In a part of the AI SDK's `fullStream`, the delta is named `text`.
-    text = chunk.get("delta", chunk.get("text")) if _type_of(chunk) == "text-delta" else chunk
-    return text if isinstance(text, str) else ""
+async def load_turns(log: ChatLog, questions: list[Asked]) -> list[LoadedTurn]:
+    """The log must reach back to the questions. It makes no request if it has all their records."""
+    chat = log.call.chat
+
+    def unrecorded() -> list[Asked]:
+        return [asked for asked in questions if not log.record_of(asked)]
+
+    def may_be_folded(asked: Asked) -> bool:
+        buffer = buffers[buffer_of(chat, asked)]
+        return bool(asked.token and (buffer.close_reason or not buffer.values))
+
+    while log.is_behind and unrecorded():
+        await log.read_newer()
+    streams = [buffer_of(chat, asked) + suffix for asked in unrecorded() for suffix in ("", SUBSTITUTE)]
+    buffers = await load_buffers(log.call.transport, streams)
+    if any(map(may_be_folded, unrecorded())):
+        await log.refresh()
+    return [recorded_turn(log, asked) or _buffered_turn(chat, asked, buffers) for asked in questions]
 
 
-async def load_turns(transport: Transport, chat: str, messages: list[Message]) -> list[LoadedTurn]:
-    """A turn for each question among the messages, in their order."""
-    questions = [message for message in messages if is_question(chat, message.value)]
-    streams = [answer_stream_of(chat, question.value["id"]) for question in questions]
-    answers: dict[str, _Answer] = {}
-    for start in range(0, len(streams), _MAX_QUESTIONS):
-        page = streams[start : start + _MAX_QUESTIONS]
-        answers |= await _load_answers(transport, [*page, *map(substitute_of, page)])
-    turns = []
-    for question, stream in zip(questions, streams, strict=True):
-        substitute = answers[substitute_of(stream)]
-        answer = substitute if substitute.close_reason else answers[stream]
-        text, parts = content_of(answer.chunks)
-        turn = Turn(question.value["id"], question.value["prompt"], text, parts, answer.close_reason, question.next)
-        turns.append(LoadedTurn(turn, answer.chunks, answer.offset))
-    return turns
+def _buffered_turn(chat: str, asked: Asked, buffers: dict[str, Buffered]) -> LoadedTurn:
+    substitute = buffers[buffer_of(chat, asked) + SUBSTITUTE]
+    if substitute.close_reason:
+        return LoadedTurn(asked, substitute.values, {"closeReason": substitute.close_reason})
+    if is_inherited(chat, asked):
+        return LoadedTurn(asked, [], {"closeReason": "abandoned"})
+    buffer = buffers[buffer_of(chat, asked)]
+    outcome = {"closeReason": buffer.close_reason} if is_ending(asked, buffer.close_reason) else {}
+    return LoadedTurn(asked, buffer.values, outcome, buffer.attempt, buffer)
 
 
-async def _load_answers(transport: Transport, streams: list[str]) -> dict[str, _Answer]:
-    answers = {stream: _Answer() for stream in streams}
-    unread = set(streams)
-    while unread:
-        items = await _poll(transport, {stream: answers[stream].offset for stream in unread})
-        # A stream without an item does not exist, so it is not requested again.
-        unread.clear()
-        for item in items:
-            stream = item["stream"]
-            error = item.get("error")
-            if error == UNAVAILABLE:
-                raise Unavailable(UNAVAILABLE, f"{stream!r}: {item['message']}")
-            if item.get("upToDate") or item.get("streamClosed"):
-                unread.discard(stream)
-            else:
-                unread.add(stream)
-            if error == "stream_deleted":
-                # Another attempt has begun since the previous request.
-                answers[stream] = _Answer()
-                continue
-            answer = answers[stream]
-            starts_late = not answer.offset and byte_offset(item["offset"]) > 0
-            answer.is_trimmed |= starts_late or error == "offset_trimmed"
-            data = item.get("data", [])
-            answer.chunks += [data] if isinstance(data, str) else data
-            answer.offset = item["streamNextOffset"]
-            if item.get("streamClosed"):
-                answer.close_reason = item.get("closeReason", "complete")
-    for stream, answer in answers.items():
-        # The rest of an answer can say the opposite of the whole.
-        if answer.is_trimmed:
-            answers[stream] = _Answer(close_reason=answer.close_reason and "failed")
-    return answers
+async def load_turn(log: ChatLog, asked: Asked) -> LoadedTurn:
+    [turn] = await load_turns(log, [asked])
+    return turn
 
 
-async def _poll(transport: Transport, offsets: dict[str, str | None]) -> list[Item]:
-    """Reads one event. Unlike `follow()`, this tells which streams are missing."""
-    query = {"live": "false", "errors": "inline", **QUALIFIED}
-    # The transport expects JSON unless the call is raw.
-    response = await transport.send(Call("POST", "/v1/follow", query, body={"streams": offsets}, is_raw=True))
-    # The bytes after the last line break are incomplete.
-    for line in response.content.split(b"\n")[:-1]:
-        if line.startswith(b"data:"):
-            return list(_json.parse(line.removeprefix(b"data:")))
-    raise Unavailable(UNEXPECTED_RESPONSE, "the response of /v1/follow has no event")
+async def load_unless_deleted(log: ChatLog) -> list[LoadedTurn] | None:
+    """The turns of all questions that the log has now."""
+    try:
+        return await load_turns(log, log.questions.copy())
+    except HoldfastError as error:
+        if error.code not in DELETED:
+            raise
+        return None
+
+
+def require_count(name: str, count: object) -> None:
+    require(isinstance(count, int) and count >= 0, f"{name} must be an integer of at least 0, not {count!r}")
+
+
+async def load_page(call: ChatCall, last: int, before: str | None = None) -> Page:
+    async def load() -> Page:
+        log = await ChatLog.open(call, last, before)
+        # The search for records may read further questions.
+        next = log.next
+        questions = await log.last_questions(last)
+        has_older = log.has_older or len(log.questions) > len(questions)
+        turns = await load_turns(log, questions)
+        return Page(turns, has_older, next)
+
+    require_count("last", last)
+    return await despite_deletion(load)

@@ -5,33 +5,20 @@ import inspect
 import threading
 from collections.abc import AsyncIterable, Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from functools import partial
 from typing import Any, TypedDict
 
+from ._chat_answering import Answering, AnswerSettings, QuestionContext
 from ._chat_conversation import Conversation, conversation_of
-from ._chat_layout import answer_stream_of, bucket_of, is_question, substitute_of
-from ._chat_losses import Loss, loss_of
+from ._chat_layout import asked_in, bucket_of, is_record, title_in
 from ._chat_subscription import subscribe_to_chats
-from ._errors import Conflict, FailResponse, HoldfastError, invalid, require
+from ._errors import invalid, require
 from ._job import Job
-from ._parts import PROSE_SOURCES
 from ._runtime import Coro, Interrupted, in_thread, log
 from ._stop import until_overdue, watch_stop
 from ._transport import Transport, operation
 from ._wake import Handler
 from ._wire import Message, is_json
-from ._writes import CLOSED_AS_FAILED, Target
-
-
-@dataclass(frozen=True)
-class QuestionContext:
-    """The question that `generate` answers."""
-
-    id: str
-    prompt: str
-    chat: str
-    job: Job
-
 
 Generate = Callable[[Conversation], object] | Callable[[Conversation, QuestionContext], object]
 AsyncReceiver = Callable[[str | None, bytes | str], Coro[dict[str, Any]]]
@@ -44,6 +31,7 @@ class AnswerOptions(TypedDict, total=False):
     timeout: float | None
     max_attempts: int
     content_type: str
+    retry_after_tools: bool
 
 
 class PoolOptions(AnswerOptions, total=False):
@@ -70,7 +58,7 @@ class Answerer:
         self.timeout: float | None = options.get("timeout", 300)
         self.pool: dict[str, Any] = {"concurrency": 16} | _pick(options, "concurrency", "stop", "worker")
         self._turns: int = options.get("turns", 10)
-        self._response = _pick(options, "content_type", "max_attempts")
+        self._response = _pick(options, "content_type", "max_attempts", "retry_after_tools")
         # An unset variable must not turn a receiver into a worker, which would never return.
         require(not is_webhook or bool(self.webhook), f"webhook must be a URL, not {self.webhook!r}")
         _require_valid(options)
@@ -85,58 +73,26 @@ class Answerer:
             await until_overdue(subscribing, stopping, self._transport.settings.timeout)
 
     def handler(self, respond: Callable[..., Awaitable[object]]) -> Handler:
-        generate = self._generate
-        is_async = inspect.iscoroutinefunction(generate) or inspect.isasyncgenfunction(generate)
+        settings = AnswerSettings(self.subscription, self._turns, partial(respond, **self._response), self._call_model)
 
         async def handle(message: Message, job: Job) -> None:
-            async def source() -> object:
-                # This must follow the claim: see `_chat_losses`.
-                if await self._loss_of(message, job) == "trimmed":
-                    raise FailResponse
-                arguments = await self._arguments(message, job)
-                # A plain function may block.
-                output = generate(*arguments) if is_async else await in_thread(generate, *arguments)
-                is_deferred = inspect.isawaitable(output) and not isinstance(output, AsyncIterable)
-                return await output if is_deferred else output
-
-            if not (stream := _answer_stream(message, job)):
-                return
-            # The wake has read this question in advance. Its answer would outlive the chat.
-            if await self._loss_of(message, job) == "deleted":
-                return
-            # The later questions of a parked chat would never be answered.
-            job._state.may_park = False
-            PROSE_SOURCES.add(source)
-            try:
-                await respond(stream, source, job=job, **self._response)
-            except HoldfastError as error:
-                if not await self._fail_if_unusable(stream, job):
-                    raise
-                log.error("the answer %r cannot be stored, and is not retried: %s", stream, error)
+            if asked := asked_in(job.stream, message):
+                await Answering(self._transport, settings, asked, job).run()
+            elif not is_record(message.value) and title_in(message.value) is None:
+                # No retry could answer it, and the later questions must not wait.
+                log.error("skipped the message of %r at %s, which is not a question", job.stream, message.offset)
 
         return handle
 
-    @operation
-    async def _loss_of(self, message: Message, job: Job) -> Loss | None:
-        return await loss_of(self._transport, job.stream, message.next)
-
-    @operation
-    async def _fail_if_unusable(self, answer: str, job: Job) -> bool:
-        """Gives the readers of an answer an ending, without touching the stream that has its name."""
-        if not job._state.dismiss_unusable(answer):
-            return False
-        substitute = Target(self._transport, substitute_of(answer), "text/plain")
-        # A stop was first, or this name is unusable too. No retry would change either.
-        with suppress(Conflict):
-            await substitute.create(None, None, CLOSED_AS_FAILED)
-        return True
-
-    @operation
-    async def _arguments(self, message: Message, job: Job) -> list[object]:
-        """It is part of the source, so that its errors count as attempts and finally end the answer."""
-        messages = await conversation_of(self._transport, job.stream, message, self._turns)
-        question = QuestionContext(message.value["id"], message.value["prompt"], job.stream, job)
-        return [messages, question] if self._takes_question else [messages]
+    async def _call_model(self, question: QuestionContext) -> object:
+        generate = self._generate
+        messages = conversation_of(question.turns)
+        arguments = [messages, question] if self._takes_question else [messages]
+        is_async = inspect.iscoroutinefunction(generate) or inspect.isasyncgenfunction(generate)
+        # A plain function may block.
+        output = generate(*arguments) if is_async else await in_thread(generate, *arguments)
+        is_deferred = inspect.isawaitable(output) and not isinstance(output, AsyncIterable)
+        return await output if is_deferred else output
 
 
 def _require_valid(options: dict[str, Any]) -> None:
@@ -151,6 +107,9 @@ def _require_valid(options: dict[str, Any]) -> None:
             case "timeout":
                 is_valid = value is None or (isinstance(value, int | float) and value > 0)
                 expected = "a positive number or None"
+            case "retry_after_tools":
+                is_valid = isinstance(value, bool)
+                expected = "True or False"
             case "content_type":
                 # Neither the conversation nor a page could use bytes.
                 is_valid = isinstance(value, str) and (is_json(value) or value.lower().startswith("text/"))
@@ -175,11 +134,3 @@ def _takes_question(generate: Generate) -> bool:
             continue
         return "question" in arguments
     raise invalid(f"generate must take (messages) or (messages, question), not {signature}")
-
-
-def _answer_stream(message: Message, job: Job) -> str | None:
-    if is_question(job.stream, message.value):
-        return answer_stream_of(job.stream, message.value["id"])
-    # No retry could answer it, and the later questions must not wait.
-    log.error("skipped the message of %r at %s, which is not a question", job.stream, message.offset)
-    return None

@@ -16,9 +16,11 @@ from ._call import Call
 from ._cancel import cancel_existing, cancel_or_create
 from ._chat import AsyncChat
 from ._chat_worker import Answerer, AnswerOptions, AsyncReceiver, Generate, PoolOptions
+from ._chats import AsyncChats
 from ._chunks import Chunks, Encode
-from ._errors import NotFound, require
+from ._errors import require
 from ._job import Job, current_job
+from ._listing import list_page
 from ._loops import AsyncFollow, AsyncHistory, read_all
 from ._parts import is_prose
 from ._positions import Position, Update
@@ -34,7 +36,7 @@ from ._tokens import TokenSource
 from ._transport import Transport, operation
 from ._wake import DEFAULT_TURN, CloseHandler, Handler, Handling, Wake
 from ._webhook import Verifier, Webhook
-from ._wire import JSON, QUALIFIED, Message, encode, is_json, segment, stream_path, subscription_path
+from ._wire import JSON, QUALIFIED, Message, encode, is_json, stream_path, subscription_path
 from ._work import Pool
 from ._writes import Ending, Target
 
@@ -87,8 +89,12 @@ class AsyncHoldfast(Client):
         return AsyncSubscription(self._transport, name)
 
     def chat(self, name: str, *, subscription: str | None = None) -> AsyncChat:
-        """A handle for a chat, which need not exist. Its name is that of the stream of its questions."""
+        """A handle for a chat, which need not exist. Its name is that of the stream of its conversation."""
         return AsyncChat(self._transport, self.history, name, subscription)
+
+    def chats(self, name: str) -> AsyncChats:
+        """A handle for all chats below a name, such as those of one user."""
+        return AsyncChats(self._transport, name)
 
     @overload
     async def answer(
@@ -130,14 +136,17 @@ class AsyncHoldfast(Client):
         encode: Encode | None = None,
         job: Job | None = None,
         max_attempts: int | None = None,
+        retry_after_tools: bool = False,
         source_thread: bool = False,
     ) -> Ending:
         """Creates a stream, stores the chunks of `source`, and closes both. Another client's close stops it.
 
         A function as `source` is called only once this call owns the stream. `encode` converts each chunk. With `job`,
         a failure leaves the stream open for the job's next attempt. `idle_timeout` is 60, or 3600 with `job`.
+        No attempt follows a finished tool, unless `retry_after_tools` is set.
         """
         require(job is not None or max_attempts is None, "max_attempts needs job")
+        require(job is not None or not retry_after_tools, "retry_after_tools needs job")
         require(encode is None or callable(encode), f"encode must be a function, not {type(encode).__name__}")
         if isinstance(idle_timeout, EllipsisType):
             idle_timeout = _IDLE_TIMEOUT if job is None else _IDLE_TIMEOUT_WITH_JOB
@@ -154,14 +163,14 @@ class AsyncHoldfast(Client):
         target = Target(self._transport, stream, content_type)
         response = Response(target, copier, ttl, idle_timeout, headers or {}, on_created, is_aborted_by_caller)
         with watch_shutdown() as is_shutting_down:
-            return await self._respond(response, job, max_attempts)
+            return await self._respond(response, job, max_attempts, retry_after_tools)
 
     @operation
-    async def _respond(self, response: Response, job: Job | None, max_attempts: int | None) -> Ending:
+    async def _respond(self, response: Response, job: Job | None, max_attempts: int | None, retry_after_tools: bool) -> Ending:
         # The first call in a forked process has just reset the access token.
         response.target.author = self._transport.author()
         try:
-            attempt = SingleAttempt(response) if job is None else JobAttempt(response, job, max_attempts)
+            attempt = SingleAttempt(response) if job is None else JobAttempt(response, job, max_attempts, retry_after_tools)
             return await attempt.run()
         finally:
             await response.release()
@@ -325,25 +334,19 @@ class AsyncHoldfast(Client):
 
     async def list_streams(self, prefix: str) -> AsyncIterator[StreamInfo]:
         """Yields the streams of a bucket, or those with a prefix such as `rooms/team-`, sorted by name."""
-        bucket, _, start = prefix.partition("/")
-        page: dict[str, Any] = {"has_more": True, "next_cursor": None}
-        while page["has_more"]:
-            page = await self._list(bucket, {"prefix": start, "after": page["next_cursor"]})
-            for entry in page["streams"]:
-                name = f"{bucket}/{entry['stream_id']}"
+        cursor = None
+        while True:
+            entries, cursor = await self._list(prefix, cursor)
+            for name, entry in entries.items():
                 closed = entry["status"] == "closed"
                 reason = entry.get("close_reason", "complete") if closed else None
                 yield StreamInfo(name, entry["content_type"], closed, reason, entry["tail_offset"])
+            if not cursor:
+                return
 
     @operation
-    async def _list(self, bucket: str, query: dict[str, Any]) -> Any:
-        try:
-            response = await self._transport.send(Call("GET", f"/{segment(bucket)}/streams", query))
-            return response.json()
-        except NotFound as error:
-            if error.code != "bucket_not_found":
-                raise
-            return {"has_more": False, "streams": []}
+    async def _list(self, prefix: str, after: str | None) -> tuple[dict[str, Any], str | None]:
+        return await list_page(self._transport, prefix, after)
 
     @operation
     async def reset_token(self) -> None:

@@ -1,0 +1,209 @@
+"""What the attempts of one answer pass on: the results of `once()`, and why the answer has failed."""
+
+import asyncio
+import hashlib
+import inspect
+import threading
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any
+
+from . import _json
+from ._chat_layout import STEPS, Asked, buffer_of, fields_of
+from ._chat_values import canonical_json
+from ._chat_writes import SCRATCH_TTL, ChatCall, append_value
+from ._errors import DELETED, HoldfastError, require
+from ._job import Job
+from ._loops import read_all
+from ._reader import Reader
+from ._runtime import Coro, application_loop, call_back, log, run_async, run_blocking, running_loop, spawn, until
+from ._tool_results import ToolResult
+from ._wire import encode
+
+Step = Callable[[], object] | Callable[[str], object]
+Once = Callable[[object, Step], Any]
+
+# No JSON text is empty.
+_THROWN = ""
+
+
+@dataclass
+class _Run:
+    """The calls of `once()` that have the same key."""
+
+    task: asyncio.Task[tuple[bytes, bool]]
+    """Has the JSON of the result, and whether that is stored."""
+    abandoned: asyncio.Event
+    callers: int = 0
+
+
+class _StepFailed(Exception):
+    """Its cause is an exception of the step itself, which may therefore run again."""
+
+
+class Steps:
+    def __init__(self, call: ChatCall, asked: Asked) -> None:
+        self._call = call
+        self._buffer = buffer_of(call.chat, asked)
+        self.stream = self._buffer + STEPS
+        self.is_interrupted = False
+        """The attempt is over, so no further step may begin."""
+        self._runs: dict[str, _Run] = {}
+        self._writes: list[asyncio.Task[bool]] = []
+        self._unclaimed: list[str] = []
+        """What `once()` has returned or raised, and no tool has reported yet."""
+        # A source may run in any thread.
+        self._lock = threading.Lock()
+        self._entries: list[dict[str, Any]] | None = None
+        self._has_ended = False
+
+    def once_for(self, job: Job) -> Once:
+        application = application_loop.get()
+
+        def once(key: object, step: Step) -> Any:
+            """Runs `step` unless an attempt of this answer has finished one with this key, and returns its result.
+
+            Await it in a coroutine; elsewhere it blocks. A step that is interrupted runs again, so it may take an
+            idempotency key, which is the same in all attempts.
+            """
+            require(callable(step), "once() takes a key and a function")
+            name = canonical_json(key)
+
+            def start() -> Coro[Any]:
+                return self._call.transport.operate(lambda: self._once(name, step, job))
+
+            async def run() -> Any:
+                return await run_async(start())
+
+            return run() if running_loop() else run_blocking(start(), application)
+
+        return once
+
+    def protects(self, result: ToolResult) -> bool:
+        """Whether the result of a tool is that of a call of `once()`. Each call protects one tool."""
+        try:
+            reported = _THROWN if result.is_error else canonical_json(result.output)
+            with self._lock:
+                self._unclaimed.remove(reported)
+        except ValueError:
+            return False
+        return True
+
+    async def store_failure(self, **details: object) -> None:
+        await self._store({"failure": details})
+
+    async def load_failure(self) -> dict[str, Any]:
+        entries = await self._load()
+        return next((fields_of(entry["failure"]) for entry in reversed(entries) if entry.get("failure")), {})
+
+    async def end(self) -> None:
+        """Precedes the deletion of the stream, which a step that finishes later must not create again."""
+        self._has_ended = True
+        if self._writes:
+            await asyncio.wait(self._writes)
+
+    async def _once(self, key: str, step: Step, job: Job) -> Any:
+        run = self._runs.get(key) or self._begin(key, step, job)
+        run.callers += 1
+        try:
+            await asyncio.wait([run.task])
+        finally:
+            run.callers -= 1
+            if not run.callers:
+                run.abandoned.set()
+        error = run.task.exception()
+        if isinstance(error, _StepFailed):
+            self._offer(_THROWN)
+            error = error.__cause__
+        if error:
+            raise error
+        json, is_stored = run.task.result()
+        result = _json.parse(json)
+        if is_stored:
+            self._offer(canonical_json(result))
+        return result
+
+    def _offer(self, result: str) -> None:
+        with self._lock:
+            self._unclaimed.append(result)
+
+    def _begin(self, key: str, step: Step, job: Job) -> _Run:
+        def forget_failure(task: asyncio.Task[Any]) -> None:
+            if task.cancelled() or task.exception():
+                del self._runs[key]
+
+        abandoned = asyncio.Event()
+        # A task of its own, so that a step which cannot be cancelled still stores its result.
+        run = _Run(spawn(self._run(key, step, job, abandoned)), abandoned)
+        run.task.add_done_callback(forget_failure)
+        self._runs[key] = run
+        return run
+
+    async def _run(self, key: str, step: Step, job: Job, abandoned: asyncio.Event) -> tuple[bytes, bool]:
+        try:
+            if self._entries is None:
+                self._entries = await self._load()
+            for entry in self._entries:
+                if entry.get("key") == key:
+                    return _json.serialize(entry.get("result")), True
+            if self.is_interrupted or job.cancelled.is_set() or abandoned.is_set():
+                raise HoldfastError("job_interrupted", "the attempt has ended, and another may be running")
+            idempotency_key = hashlib.sha256(f"{self._buffer}\n{key}".encode()).hexdigest()[:32]
+            result = await _call_step(step, idempotency_key, abandoned)
+        except Exception as error:
+            raise _StepFailed from error
+        json = encode(result, as_json=True)
+        # An error here would tell the model that the step has failed.
+        is_stored = await self._store({"key": key, "result": result})
+        return json, is_stored
+
+    async def _store(self, entry: dict[str, Any]) -> bool:
+        """Returns whether the entry is known to be stored. A cancellation does not end the write."""
+
+        async def append() -> bool:
+            try:
+                await append_value(self._call, self.stream, entry, headers)
+            except HoldfastError as error:
+                log.warning("a step could not be stored in %r: %s", self.stream, error)
+                return False
+            return True
+
+        if self._has_ended or self._call.transport.is_closed:
+            return False
+        headers = {"stream-create": "true", "stream-ttl": str(SCRATCH_TTL)}
+        write = spawn(append())
+        self._writes.append(write)
+        return await asyncio.shield(write)
+
+    async def _load(self) -> list[dict[str, Any]]:
+        try:
+            messages = await read_all(Reader(self._call.transport, [self.stream], None, None, live=False), self.stream)
+        except HoldfastError as error:
+            if error.code not in DELETED:
+                raise
+            return []
+        return [fields_of(message.value) for message in messages]
+
+
+async def _call_step(step: Callable[..., object], idempotency_key: str, abandoned: asyncio.Event) -> object:
+    """Only the asynchronous part of a step is cancelled once no caller waits for it."""
+
+    async def finish(awaitable: Awaitable[object]) -> object:
+        return await awaitable
+
+    arguments = [idempotency_key] if _requires_argument(step) else []
+    # The list keeps `call_back` from awaiting the result.
+    [result] = await call_back(lambda: [step(*arguments)], in_caller=True)
+    return await until(call_back(finish, result), abandoned) if inspect.isawaitable(result) else result
+
+
+def _requires_argument(step: Callable[..., object]) -> bool:
+    """A parameter with a default is the function's own."""
+    try:
+        inspect.signature(step).bind()
+    except TypeError:
+        return True
+    except ValueError:
+        # Some built-in functions have no signature.
+        return False
+    return False
