@@ -4,7 +4,7 @@
 // start over. The claim also has the number of the attempt, so the response counts its attempts however they end: see
 // seq.ts.
 import { cancelOwn } from "./cancel.js";
-import { hasCode, HoldfastError, requirePositive } from "./error.js";
+import { hasCode, HoldfastError, isAnonymousDenial, requirePositive } from "./error.js";
 import { appendMessage, endingAfter, type FailResponse, failureIn, isPermanent } from "./failure.js";
 import { incomplete } from "./finish_reasons.js";
 import { isStop, isTimeout } from "./interruption.js";
@@ -361,9 +361,4 @@ export class JobResponse implements ResponseAttempt {
   #hasFinalTimeout(): boolean {
     return this.isLast && isTimeout(this.#aborted.reason);
   }
-}
-
-/** A client without an access token gets 401 for a missing permission. */
-function isAnonymousDenial(error: unknown): boolean {
-  return hasCode(error, "unauthorized") && !error.headers["www-authenticate"]?.includes("invalid_token");
 }

@@ -1,5 +1,4 @@
 // One HTTP request to one node, with a limit on each wait for it.
-import { Lines } from "./lines.js";
 import { onAbort, type Signal, startTimer, Trigger } from "./waiting.js";
 
 function timeoutError(ms: number): Error {
@@ -64,7 +63,7 @@ export class Attempt {
       };
       const fail = (error: unknown) => {
         stopWaiting();
-        this.#end();
+        this.end();
         reject(error);
       };
       // The promise cannot be relied on: a caller's `fetch` may ignore an abort, and a cancelled read looks like the
@@ -81,24 +80,14 @@ export class Attempt {
   /** Receives the whole body, so that a truncated one fails this attempt instead of its caller. */
   async buffer(response: Response, idleMs: number): Promise<Response> {
     if ([204, 304].includes(response.status) || response.headers.get("content-length") === "0") {
-      this.#end();
+      this.end();
       // That of undici is of another class than the application's.
       return response instanceof Response ? response : new Response(null, response);
     }
     if (!response.body?.getReader) return this.#bufferAtOnce(response, idleMs);
     const chunks: BlobPart[] = [];
-    await this.receive(this.#readerOf(response), idleMs, (chunk) => chunks.push(chunk));
+    await this.receive(this.readerOf(response), idleMs, (chunk) => chunks.push(chunk));
     return new Response(chunks.length > 0 ? new Blob(chunks) : null, response);
-  }
-
-  /** Passes on each complete line of the body as it arrives. */
-  async lines(response: Response, idleMs: number, onLine: (line: string) => void): Promise<void> {
-    const lines = new Lines(onLine);
-    if (response.body?.getReader) {
-      return this.receive(this.#readerOf(response), idleMs, (chunk) => lines.addBytes(chunk));
-    }
-    lines.add(await this.within(idleMs, response.text()));
-    this.#end();
   }
 
   /** Passes on each chunk of a body as it arrives, and then ends the attempt. */
@@ -114,20 +103,20 @@ export class Attempt {
       }
     };
     await this.within(idleMs, readAll(), () => receivedAt);
-    this.#end();
+    this.end();
   }
 
   #stop(reason: unknown): void {
-    this.#end();
+    this.end();
     this.#stopped.abort(reason);
   }
 
-  #end(): void {
+  end(): void {
     this.#unlink?.();
     this.#onEnd();
   }
 
-  #readerOf({ body }: Response): ReadableStreamDefaultReader<Uint8Array<ArrayBuffer>> {
+  readerOf({ body }: Response): ReadableStreamDefaultReader<Uint8Array<ArrayBuffer>> {
     const reader = body!.getReader();
     this.onAbort((reason) => void reader.cancel(reason).catch(() => {}));
     return reader;
@@ -137,13 +126,13 @@ export class Attempt {
   async #bufferAtOnce(response: Response, ms: number): Promise<Response> {
     const isText = /^text\/|json/.test(response.headers.get("content-type") ?? "");
     const body = await this.within<BodyInit>(ms, isText ? response.text() : response.arrayBuffer());
-    this.#end();
+    this.end();
     return new Response(body, response);
   }
 
   /** Passes a body on as its consumer reads it. Only the time for which the consumer waits counts as idle. */
   stream(response: Response, idleMs: number, onFailure: () => void): Response {
-    const reader = this.#readerOf(response);
+    const reader = this.readerOf(response);
     const source: UnderlyingDefaultSource<Uint8Array> = {
       pull: async (controller) => {
         const { done, value } = await this.within(idleMs, reader.read()).catch((error: unknown) => {
@@ -151,11 +140,11 @@ export class Attempt {
           throw error;
         });
         if (!done) return controller.enqueue(value);
-        this.#end();
+        this.end();
         controller.close();
       },
       cancel: (reason) => {
-        this.#end();
+        this.end();
         return reader.cancel(reason);
       },
     };

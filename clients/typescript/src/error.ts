@@ -44,6 +44,11 @@ export function hasCode(error: unknown, ...codes: string[]): error is HoldfastEr
   return error instanceof HoldfastError && codes.includes(error.code);
 }
 
+/** A client without an access token gets 401 for a missing permission. */
+export function isAnonymousDenial(error: unknown): boolean {
+  return hasCode(error, "unauthorized") && !error.headers["www-authenticate"]?.includes("invalid_token");
+}
+
 /** The errors of a read from an incarnation that no longer exists. */
 export const DELETED = ["stream_not_found", "stream_gone", "incarnation_mismatch"];
 

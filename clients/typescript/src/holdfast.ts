@@ -4,6 +4,7 @@ import type { Generate } from "./chat/answering.js";
 import { Chat, type ChatOptions } from "./chat/chat.js";
 import { Chats } from "./chat/chats.js";
 import { answer, type AnswerOptions, type AnswerWebhookOptions, type Receiver } from "./chat/worker.js";
+import { fetchWith } from "./fetch.js";
 import { fork, type ForkOptions } from "./fork.js";
 import { HoldfastReader, TRANSPORT } from "./holdfast_reader.js";
 import { SigningKeys } from "./keys.js";
@@ -64,7 +65,7 @@ export class Holdfast extends HoldfastReader {
   }
 
   /** A `fetch` with failover, retries and the access token. It accepts a path, or a URL below any of `urls`. */
-  readonly fetch: typeof fetch = (input, init) => this.#transport.fetch(input, init);
+  readonly fetch: typeof fetch = (input, init) => fetchWith(this.#transport, input, init);
 
   /** The URL of a stream at the first node. */
   url(stream: string): string {

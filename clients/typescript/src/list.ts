@@ -27,10 +27,15 @@ interface Page {
   has_more: boolean;
 }
 
-export async function* list(transport: Transport, prefix: string, signal?: AbortSignal): AsyncGenerator<ListedStream> {
+export async function* list(
+  transport: Transport,
+  prefix: string,
+  signal?: AbortSignal,
+  parameters: Record<string, string> = {},
+): AsyncGenerator<ListedStream> {
   const [bucket = "", ...rest] = prefix.split("/");
   for (let page: Page | undefined; page?.has_more ?? true;) {
-    const path = listingPath(bucket) + query({ prefix: rest.join("/"), after: page?.next_cursor });
+    const path = listingPath(bucket) + query({ prefix: rest.join("/"), after: page?.next_cursor, ...parameters });
     try {
       const response = await transport.request(path, { signal });
       page = (await response.json()) as Page;

@@ -24,6 +24,9 @@ export function closeReasonOf(headers: Headers): CloseReason {
 /** The parameters with which a read returns a `Message` for each message. Only nodes of 0.6.0 need `offsets`. */
 export const AS_MESSAGES = { envelope: true, offsets: "qualified" };
 
+/** For a read from which a conclusion follows, such as that a stream is missing. A node may default to local reads. */
+export const LINEARIZABLE = { consistency: "linearizable" };
+
 export function incarnationOf(qualified: string): string {
   return qualified.slice(qualified.indexOf("~") + 1);
 }

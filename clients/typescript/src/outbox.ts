@@ -24,6 +24,7 @@ import {
   type Target,
   type Write,
 } from "./write.js";
+import { WriteSender } from "./write_sender.js";
 
 interface Entry {
   write: Write;
@@ -107,7 +108,8 @@ export class Outbox {
   constructor(transport: Transport, intervalMs: number | undefined) {
     const clock = new ClockPacing(intervalMs === undefined ? BUSY_INTERVAL_MS : intervalMs);
     this.#transport = transport;
-    this.#load = intervalMs === undefined ? new LoadPacing(() => transport.sender.writesWithFetch) : undefined;
+    this.#load =
+      intervalMs === undefined ? new LoadPacing(() => new WriteSender(transport).writesWithFetch) : undefined;
     this.#sharingMs = (intervalMs ?? BUSY_INTERVAL_MS) + SHARING_MS;
     // The direct and the slow lane together leave a request for the shared one.
     this.#direct = new Lane(clock, SINGLES_MAX);
@@ -308,7 +310,8 @@ export class Outbox {
     const unlink = onAllAborted(signals, () => {
       if (unsettled.some(Boolean)) unwanted.abort();
     });
-    const { node, token, error } = await this.#transport.sender.attemptWrite(path, request, call).finally(unlink);
+    const sender = new WriteSender(this.#transport);
+    const { node, token, error } = await sender.attemptWrite(path, request, call).finally(unlink);
     const rest = unsettled.filter((entry) => entry !== undefined);
     if (rest.length === 0) return this.#route.recordSuccess();
     const failure = error ?? unreachable(urls[node!]!, path, new Error("the response is incomplete"));

@@ -21,11 +21,10 @@ interface StreamOptions extends FinishOptions {
  * The chunks of `toUIMessageStream({ stream: result.stream, ...options })`, which is the function of version 7. The
  * stream fails after its last chunk unless the provider has finished. Store it as `application/json`.
  */
-export function uiMessagesOf<Options, Chunk>(
+export function uiMessagesOf<Converter extends (options: never) => ReadableStream<unknown>>(
   result: { readonly stream: object },
-  options: { toUIMessageStream: (options: Options) => ReadableStream<Chunk> } & NoInfer<Omit<Options, "stream">> &
-    FinishOptions,
-): ReadableStream<Chunk>;
+  options: { toUIMessageStream: Converter } & NoInfer<Omit<Parameters<Converter>[0], "stream">> & FinishOptions,
+): ReturnType<Converter>;
 /** The same with the method `result.toUIMessageStream(options)`, which version 7 deprecates. */
 export function uiMessagesOf<Options, Chunk>(
   result: MessageResult<Options, Chunk>,

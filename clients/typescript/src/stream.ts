@@ -3,6 +3,7 @@ import { type AppendOptions, BackoffDefaults, DurableStream, type DurableStreamO
 
 import { AppendQueue, type Post } from "./appends.js";
 import type { Data } from "./batch.js";
+import { fetchWith } from "./fetch.js";
 import { requireKnown } from "./known_options.js";
 import { randomId } from "./random_id.js";
 import { RequestSet } from "./request_scope.js";
@@ -51,7 +52,7 @@ export function openStream({ transport, producers }: Writing, url: string, optio
       ...overrides,
       url,
       batching: false,
-      fetch: (input, init) => transport.fetch(input, init, send),
+      fetch: (input, init) => fetchWith(transport, input, init, send),
       // The official client's own retries would repeat an append whose result is unknown.
       backoffOptions: { ...BackoffDefaults, maxRetries: 0 },
     });
@@ -132,7 +133,7 @@ export function openStream({ transport, producers }: Writing, url: string, optio
   };
   stream.writable = (given) => {
     const send = bound((path, call) => transport.send(path, call), transport.session);
-    return writableOf(stream, (input, init) => transport.fetch(input, init, send), {
+    return writableOf(stream, (input, init) => fetchWith(transport, input, init, send), {
       ...given,
       signal: given?.signal ?? options.signal,
     });

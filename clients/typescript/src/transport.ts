@@ -7,7 +7,7 @@ import { RequestSet } from "./request_scope.js";
 import { isDenial, isIdempotent, isProxyPage, isRead, outcomeOf, retryAfterMs } from "./retry.js";
 import { isLongPoll, Sender } from "./sender.js";
 import { Session, type TokenSource } from "./token.js";
-import { abortable, backoffMs, sleep, throwIfAborted } from "./waiting.js";
+import { backoffMs, sleep, throwIfAborted } from "./waiting.js";
 
 export type { Call, Origin, Result } from "./call.js";
 
@@ -85,24 +85,6 @@ export class Transport {
     const { response, error } = await this.send(path, call);
     if (error) throw error;
     return response;
-  }
-
-  /** Has the contract of `fetch`: it returns error responses too. */
-  async fetch(input: RequestInfo | URL, init?: RequestInit, send = this.send.bind(this)): Promise<Response> {
-    const isPath = typeof input === "string" && input.startsWith("/");
-    const request = new Request(isPath ? this.urls[0] + input : input, { ...init, signal: null });
-    const base = this.urls.find((url) => request.url.startsWith(`${url}/`));
-    // The access token must not reach other hosts.
-    if (!base) throw new TypeError(`${request.url} is not below any of ${this.urls.join(", ")}`);
-    const { method, headers } = request;
-    const session = isRead(method) ? undefined : this.#session;
-    const signal = init?.signal ?? (input instanceof Request ? input.signal : undefined);
-    // A retry needs the body again.
-    const body = isRead(method) ? undefined : await abortable(request.arrayBuffer(), signal);
-    const call = { init: { ...init, method, headers, body }, signal, session };
-    const { response, error } = await send(request.url.slice(base.length), call);
-    if (error && !response) throw error;
-    return response!;
   }
 
   async send(path: string, call: Call): Promise<Result> {

@@ -4,6 +4,7 @@ import { type Batch, bytesOf } from "./batch.js";
 import { HoldfastError, UNEXPECTED_RESPONSE } from "./error.js";
 import { type Fields, headersOf, type Reply } from "./plain.js";
 import type { Call, Result, Transport } from "./transport.js";
+import { WriteSender } from "./write_sender.js";
 
 export type { Fields, Reply };
 
@@ -60,9 +61,10 @@ export function errorOfLine({ status, headers, error }: Line, url: string): Hold
 }
 
 /** Makes one attempt in a request of its own. */
-export async function attemptAlone({ sender }: Transport, write: Write, call: Call): Promise<Result<Reply>> {
+export async function attemptAlone(transport: Transport, write: Write, call: Call): Promise<Result<Reply>> {
   const { target, method, headers, batch } = write;
   const request = { method, headers: headers(), body: batch && bytesOf(batch.seal()) };
+  const sender = new WriteSender(transport);
   // `fetch` has rules for headers such as `Host`, which the application may have set.
   return canBeItem(write)
     ? sender.attemptWrite(target.path, request, call)

@@ -1,6 +1,6 @@
 // The job of one question: it runs the response, folds it into the chat, and removes what has served it.
 import { cancelOwn } from "../cancel.js";
-import { DELETED, hasCode, messageOf } from "../error.js";
+import { hasCode, isAnonymousDenial, messageOf } from "../error.js";
 import { CutShort, FailResponse, rejectionOf } from "../failure.js";
 import { type Job, scopeOf } from "../job.js";
 import { asProse } from "../parts.js";
@@ -9,11 +9,14 @@ import type { RespondOptions, Supervisor } from "../responding.js";
 import type { Source } from "../source.js";
 import type { ErrorListener } from "../wake.js";
 import type { Writing } from "../writer.js";
+import { branchOf } from "./branch.js";
+import { loadBuffers } from "./buffers.js";
 import { type ChatMessage, conversationOf } from "./conversation.js";
-import { fold, isRefusal, lifetimeOf, storeRecord } from "./folding.js";
+import { fold, lifetimeOf, storeEnding } from "./folding.js";
 import { type Asked, bufferOf, earlyStopOf, isInherited, type Question, SUBSTITUTE } from "./layout.js";
 import { type ChatCall, ChatLog } from "./log.js";
-import { type Once, Steps } from "./steps.js";
+import { loadUnlessDeleted } from "./reader.js";
+import { type FailureDetails, type Once, Steps } from "./steps.js";
 import { type LoadedTurn, loadTurns, type StoredTurn, storedTurnOf } from "./turns.js";
 import { FINAL_MARK } from "./values.js";
 import { appendValue, callOf, deleteStreams, headOf, SCRATCH_TTL_SECONDS } from "./writes.js";
@@ -67,17 +70,20 @@ export class Answering {
   async run(): Promise<void> {
     const asked = this.#asked;
     const earlyStop = earlyStopOf(this.#call.chat, asked.question.id);
-    const [log, isStopped] = await Promise.all([
+    const substitute = this.#buffer + SUBSTITUTE;
+    const [log, streams] = await Promise.all([
       ChatLog.open(this.#call, this.#answerer.turns + 1),
-      headOf(this.#call, earlyStop).then(Boolean),
+      loadBuffers(this.#call, [earlyStop, substitute]),
     ]);
+    const isStopped = Boolean(streams.get(earlyStop)!.closeReason);
+    const isSubstituted = Boolean(streams.get(substitute)!.closeReason);
     // The wake has read this question in advance, and its chat may be gone.
-    const hasChat = log.owns(asked) && (await this.#answerUnlessDeleted(log, isStopped));
+    const hasChat = log.owns(asked) && (isSubstituted || (await this.#answerUnlessDeleted(log, isStopped)));
     await this.#steps.end();
     const scratch = [this.#steps.stream];
     // Without a token, the name may belong to a question of the chat's successor.
     if (asked.token || (!hasChat && !(await headOf(this.#call, this.#call.chat)))) scratch.push(this.#buffer);
-    if (asked.token && !hasChat) scratch.push(this.#buffer + SUBSTITUTE);
+    if (asked.token && !hasChat) scratch.push(substitute);
     if (isStopped && hasChat) scratch.push(earlyStop);
     await this.#remove(scratch);
   }
@@ -90,7 +96,7 @@ export class Answering {
       await log.findLast(({ offset }) => offset <= asked.offset);
       if (log.recordOf(asked) || isInherited(log.call.chat, asked)) return true;
       if (await this.#respond(log, isStopped)) {
-        await storeRecord(log, asked, { values: [], outcome: { closeReason: "failed" } }).catch(ignoreRefusal);
+        await storeEnding(log, asked, { values: [], outcome: { closeReason: isStopped ? "cancelled" : "failed" } });
       } else if (!asked.token) {
         // This finds a deletion.
         await log.refresh();
@@ -101,7 +107,7 @@ export class Answering {
       if (record?.offset === asked.next) scopeOf(this.#job).handledUpTo = record.next;
       return true;
     } catch (error) {
-      if (await this.#hasChat(log)) throw error;
+      if (await log.exists()) throw error;
       scopeOf(this.#job).dismiss(this.#buffer);
       return false;
     }
@@ -142,9 +148,9 @@ export class Answering {
     const asked = this.#asked;
     // This must follow the claim. An earlier attempt may have folded and removed the buffer since the first read, and
     // readers rely on the check for a trim: see updates.ts.
-    const isDeleted = !(await this.#hasChat(log));
+    const isDeleted = !(await log.exists());
     if (isDeleted || log.recordOf(asked) || log.hasLost(asked)) throw new Obsolete();
-    const branch = await log.branchOf(asked, this.#answerer.turns);
+    const branch = await branchOf(log, asked, this.#answerer.turns);
     const earlier = log.questions.filter(({ offset }) => offset < asked.offset);
     const loaded = await loadTurns(log, earlier);
     for (const turn of loaded) if (!turn.outcome) await this.#abandon(log, turn);
@@ -153,35 +159,38 @@ export class Answering {
       ...asked.question,
       chat: log.call.chat,
       turns,
-      once: this.#steps.onceFor(signal),
+      once: this.#steps.onceFor(signal, () => this.#removeLateSteps()),
       job: this.#job,
     };
-    return await this.#answerer.generate(conversationOf(turns), signal, context);
+    const output = await this.#answerer.generate(conversationOf(turns), signal, context);
+    this.#steps.beginOutput();
+    return output;
   }
 
   /** Jobs run in order, so that of this earlier question was skipped, and its readers would wait for ever. */
   async #abandon(log: ChatLog, turn: LoadedTurn): Promise<void> {
     const { asked, buffer } = turn;
     const outcome = { closeReason: buffer?.closeReason ?? "abandoned" };
-    turn.outcome = outcome;
-    try {
-      turn.outcome = await storeRecord(log, asked, { ...turn, outcome });
-    } catch (error) {
-      return ignoreRefusal(error);
-    }
+    turn.outcome = await storeEnding(log, asked, { ...turn, outcome, end: turn.attempt && buffer?.offset });
     if (asked.token) await this.#remove([bufferOf(log.call.chat, asked), new Steps(log.call, asked).stream]);
+  }
+
+  /** The job may have ended while a step of this attempt was running, and nothing else would remove its result. */
+  async #removeLateSteps(): Promise<void> {
+    const call = { ...this.#call, signal: undefined };
+    const turns = await loadUnlessDeleted(ChatLog.at(call, this.#asked.next), [this.#asked]);
+    if (!turns || turns[0]!.outcome) await deleteStreams(call, this.#answerer.client.send, [this.#steps.stream]);
   }
 
   #supervisorOf(log: ChatLog): Supervisor {
     return {
       finalMark: this.#asked.token && FINAL_MARK,
       protects: (result) => this.#steps.protects(result),
-      isObsolete: async () => !(await this.#hasChat(log)) || log.recordOf(this.#asked) !== undefined,
+      isObsolete: async () => !(await log.exists()) || log.recordOf(this.#asked) !== undefined,
       beforeFailure: async (error, hasOutput) => {
         if (error instanceof Obsolete) return;
-        if (error instanceof CutShort) return this.#steps.storeFailure({ finishReason: error.finishReason });
-        const isRefused = error instanceof FailResponse || BAD_CONTENT.includes(rejectionOf(error) ?? 0);
-        if (isRefused && !hasOutput) await this.#steps.storeFailure({ rejected: true });
+        // An earlier attempt may have stored other details, and died before its close.
+        await this.#steps.storeFailure(detailsOf(error, hasOutput));
         if (!(error instanceof FailResponse)) await this.#keepError(error);
       },
     };
@@ -190,28 +199,17 @@ export class Answering {
   /** The message of an exception may be secret, so it is kept where no reader of the chat has access. */
   async #keepError(error: unknown): Promise<void> {
     const { subscription } = this.#answerer;
-    const message = messageOf(error).slice(0, ERROR_CHARACTERS);
+    const message = [...messageOf(error)].slice(0, ERROR_CHARACTERS).join("");
     const value = { chat: this.#call.chat, id: this.#asked.question.id, error: message };
     const headers = { "stream-create": "true", "stream-retention-age": String(SCRATCH_TTL_SECONDS) };
     // `onError` gets the error in any case, and the answer must end.
     await appendValue(this.#call, `wake/${subscription}.errors`, value, { headers }).catch(() => {});
   }
 
-  /** Reads up to the tail. */
-  #hasChat(log: ChatLog): Promise<boolean> {
-    return log.refresh().then(
-      () => true,
-      (error: unknown) => {
-        if (!hasCode(error, ...DELETED)) throw error;
-        return false;
-      },
-    );
-  }
-
   async #remove(streams: string[]): Promise<void> {
     await deleteStreams(this.#call, this.#answerer.client.send, streams).catch((error: unknown) => {
       // Their lifetime removes them, and no retry would.
-      if (!hasCode(error, "forbidden")) throw error;
+      if (!hasCode(error, "forbidden") && !isAnonymousDenial(error)) throw error;
       this.#report(error);
     });
   }
@@ -224,6 +222,8 @@ export class Answering {
 /** The question needs no model any more. */
 class Obsolete extends FailResponse {}
 
-function ignoreRefusal(error: unknown): void {
-  if (!isRefusal(error)) throw error;
+function detailsOf(error: unknown, hasOutput: boolean): FailureDetails {
+  if (error instanceof CutShort) return { finishReason: error.finishReason };
+  const isRefused = error instanceof FailResponse || BAD_CONTENT.includes(rejectionOf(error) ?? 0);
+  return isRefused && !hasOutput ? { rejected: true } : {};
 }

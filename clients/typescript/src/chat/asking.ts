@@ -1,24 +1,20 @@
-// Stores questions and decisions, and stops their answers.
-import { cancel } from "../cancel.js";
-import { hasCode, HoldfastError } from "../error.js";
-import type { Ending } from "../lifecycle.js";
+// Stores questions and decisions.
+import { hasCode, HoldfastError, isAnonymousDenial } from "../error.js";
 import { incarnationOf } from "../message.js";
-import { sendAlone } from "../write.js";
-import { fold, storeRecord } from "./folding.js";
-import { bufferOf, type Decision, earlyStopOf, isDecision, isId, newToken, problemOfId } from "./layout.js";
-import type { Question } from "./layout.js";
+import { branchOf } from "./branch.js";
+import { type Decision, isDecision, isId, newToken, problemOfId, type Question } from "./layout.js";
 import { type ChatCall, ChatLog, despiteDeletion } from "./log.js";
 import { canonicalJson } from "./steps.js";
 import { OpenCalls } from "./tool_calls.js";
-import { loadTurns, storedTurnOf } from "./turns.js";
-import { appendValue, callOf, SCRATCH_TTL_SECONDS } from "./writes.js";
+import { loadTurns, type StoredTurn, storedTurnOf } from "./turns.js";
+import { appendValue } from "./writes.js";
 
 /** An argument that no chat would accept. */
 export class InvalidQuestion extends TypeError {}
 
 export const conflict = (code: string, message: string) => new HoldfastError(code, message, { status: 409 });
 
-function requireId(chat: string, id: unknown, token?: string): void {
+export function requireId(chat: string, id: unknown, token?: string): void {
   const problem = problemOfId(chat, id, token);
   if (problem) throw new InvalidQuestion(problem);
 }
@@ -43,7 +39,12 @@ export async function ask(call: ChatCall, id: string, input: unknown, parent?: s
   const { next, isDuplicate } = await (parent ? despiteDeletion(store) : store());
   if (!isDuplicate) return;
   // It may be trimmed, or deleted with its chat.
-  const first = await despiteDeletion(async () => (await ChatLog.open(call, 0, next)).find(id));
+  const first = await despiteDeletion(async () => (await ChatLog.open(call, 0, next)).find(id)).catch(
+    (error: unknown) => {
+      // A client that may only append cannot compare them.
+      if (!hasCode(error, "forbidden") && !isAnonymousDenial(error)) throw error;
+    },
+  );
   if (first && contentOf(first.question) !== contentOf(content)) {
     throw conflict("question_exists", `${call.chat} has another question with the id ${id}; use a new id`);
   }
@@ -61,8 +62,10 @@ function unknownParent({ chat }: ChatCall, parent: string): HoldfastError {
 }
 
 /** Continues the answer to `parent`, unless that has happened. Returns the question that does so. */
-export async function decide(call: ChatCall, parent: string, decisions: Decision[], input: unknown): Promise<Question> {
+export async function decide(call: ChatCall, parent: string, given: Decision[], input: unknown): Promise<Question> {
   requireId(call.chat, parent);
+  // Readers would skip a decision whose output has no JSON.
+  const decisions: unknown = JSON.parse(JSON.stringify(given) ?? "null");
   const isValid = Array.isArray(decisions) && decisions.every(isDecision);
   if (!isValid || new Set(decisions.map(({ toolCallId }) => toolCallId)).size < decisions.length) {
     throw new InvalidQuestion("each decision needs a toolCallId of its own, and one of approved, output and errorText");
@@ -72,31 +75,29 @@ export async function decide(call: ChatCall, parent: string, decisions: Decision
     const asked = await log.find(parent);
     if (!asked) throw unknownParent(call, parent);
     const isContinuation = ({ question }: { question: Question }) => question.decisions && question.parent === parent;
-    const turns = (await loadTurns(log, await log.branchOf(asked, 0))).map(storedTurnOf);
+    const turns = (await loadTurns(log, await branchOf(log, asked, 0))).map(storedTurnOf);
     for (;;) {
       const first = log.questions.find((other) => other.offset > asked.offset && isContinuation(other));
       if (first) return first.question;
+      // The first decision may be trimmed too.
+      if (log.hasLost(asked)) throw unknownParent(call, parent);
       requireOpen(turns, decisions);
       // A position is unique in its chat, and unlike the parent's id it does not grow with each decision.
-      const value = {
-        id: `decision-${parseInt(asked.offset, 10)}`,
-        parent,
-        decisions,
-        input,
-        token: newToken(call.chat),
-      };
-      requireId(call.chat, value.id, value.token);
-      await appendValue(call, call.chat, value, { headers: { "if-match": `"${log.next}"` } }).catch(
-        (error: unknown) => {
-          if (!hasCode(error, "precondition_failed")) throw error;
-        },
-      );
+      const continuation = { id: `decision-${parseInt(asked.offset, 10)}`, parent, decisions, input };
+      const token = newToken(call.chat);
+      requireId(call.chat, continuation.id, token);
+      try {
+        await appendValue(call, call.chat, { ...continuation, token }, { headers: { "if-match": `"${log.next}"` } });
+        return { ...continuation, prompt: "" };
+      } catch (error) {
+        if (!hasCode(error, "precondition_failed")) throw error;
+      }
       await log.refresh();
     }
   });
 }
 
-function requireOpen(turns: ReturnType<typeof storedTurnOf>[], decisions: Decision[]): void {
+function requireOpen(turns: StoredTurn[], decisions: Decision[]): void {
   const { id, closeReason } = turns.at(-1)!;
   if (!closeReason) throw conflict("call_not_open", `the answer to ${id} has not ended`);
   const calls = OpenCalls.after(turns);
@@ -104,38 +105,4 @@ function requireOpen(turns: ReturnType<typeof storedTurnOf>[], decisions: Decisi
   if (other) {
     throw conflict("call_not_open", `the answer to ${id} does not wait for this decision on ${other.toolCallId}`);
   }
-}
-
-/**
- * A stop that finds no question leaves a stream for its worker, and looks again. The question is then either found, or
- * stored after that stream, for which its worker looks.
- */
-export async function stop(call: ChatCall, id: string): Promise<Ending> {
-  requireId(call.chat, id);
-  const close = (stream: string, ttlSeconds?: number) =>
-    cancel(call.transport, sendAlone(call.transport), stream, { ttlSeconds }, callOf(call));
-
-  async function stopIfAsked(): Promise<Ending | undefined> {
-    const log = await ChatLog.open(call, 1);
-    const asked = await log.find(id);
-    if (!asked) return undefined;
-    const { outcome: earlier } = (await loadTurns(log, [asked]))[0]!;
-    if (earlier) return { ...earlier, offset: log.next! };
-    try {
-      const ending = await close(bufferOf(call.chat, asked), asked.token ? SCRATCH_TTL_SECONDS : undefined);
-      // No worker may be running. The one that gets the job removes the buffer.
-      return asked.token ? { ...(await fold(log, asked)), offset: log.next! } : ending;
-    } catch (error) {
-      if (!hasCode(error, "stream_gone")) throw error;
-      // The buffer was deleted while it had a fork, such as its substitute.
-      const { outcome } = (await loadTurns(log, [asked]))[0]!;
-      const ended = outcome ?? (await storeRecord(log, asked, { values: [], outcome: { closeReason: "cancelled" } }));
-      return { ...ended, offset: log.next! };
-    }
-  }
-
-  const ending = await despiteDeletion(stopIfAsked);
-  if (ending) return ending;
-  const early = await close(earlyStopOf(call.chat, id), SCRATCH_TTL_SECONDS);
-  return (await despiteDeletion(stopIfAsked)) ?? early;
 }

@@ -1,6 +1,6 @@
 // Reads the streams of many answers in few requests, without waiting for those that are missing or open.
 import { HoldfastError, UNEXPECTED_RESPONSE } from "../error.js";
-import { type CloseReason, isBeginning } from "../message.js";
+import { type CloseReason, isBeginning, LINEARIZABLE } from "../message.js";
 import { query } from "../paths.js";
 import type { Transport } from "../transport.js";
 import { backoffMs, sleep, throwIfAborted } from "../waiting.js";
@@ -66,7 +66,7 @@ async function poll(
   streams: Record<string, string | null>,
   signal?: AbortSignal,
 ): Promise<PlainItem[]> {
-  const path = `/v1/follow${query({ live: "false", offsets: "qualified", errors: "inline" })}`;
+  const path = `/v1/follow${query({ live: "false", offsets: "qualified", errors: "inline", ...LINEARIZABLE })}`;
   const { retryMs } = transport;
   const deadline = performance.now() + retryMs;
   for (let failures = 0; ; failures++) {

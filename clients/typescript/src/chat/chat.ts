@@ -3,16 +3,19 @@ import { HoldfastError } from "../error.js";
 import { requireKnown } from "../known_options.js";
 import type { Ending } from "../lifecycle.js";
 import { list } from "../list.js";
+import { LINEARIZABLE } from "../message.js";
 import { streamPath } from "../paths.js";
 import { reschedule } from "../reschedule.js";
 import type { Transport } from "../transport.js";
 import { sendAlone } from "../write.js";
-import { ask, conflict, decide, stop } from "./asking.js";
+import { ask, conflict, decide } from "./asking.js";
 import { recordOf } from "./folding.js";
-import { answersOf, bucketOf, type Decision } from "./layout.js";
-import { type ChatCall, ChatLog } from "./log.js";
+import { answersOf, bucketOf, type Decision, streamsOf } from "./layout.js";
+import { type ChatCall, ChatLog, despiteDeletion } from "./log.js";
 import { ChatReader } from "./reader.js";
 import { canonicalJson } from "./steps.js";
+import { stop } from "./stopping.js";
+import { titleOf } from "./title.js";
 import { loadTurns } from "./turns.js";
 import type { Reading } from "./updates.js";
 import { appendValue, callOf, deleteStreams, headOf } from "./writes.js";
@@ -98,8 +101,7 @@ export class Chat extends ChatReader {
     requireKnown("fork()", options, "at signal");
     bucketOf(target);
     const call = this.#call(options);
-    const log = await ChatLog.open(call, Infinity);
-    await log.extendUntil(() => false);
+    const log = await wholeLogOf(call);
     const last = await (options.at === undefined ? log.questions.at(-1) : log.find(options.at));
     if (!last) {
       const which = options.at === undefined ? "" : ` with the id ${options.at}`;
@@ -108,7 +110,7 @@ export class Chat extends ChatReader {
     // The fork ends at the question, so it lacks the records behind that, and the answers that never get one.
     const isInherited = (message?: { offset: string }) => message !== undefined && message.offset <= last.offset;
     const lacking = log.questions.filter((asked) => isInherited(asked) && !isInherited(log.messageOfRecord(asked)));
-    const title = await log.title();
+    const title = await titleOf(log);
     const records = (await loadTurns(log, lacking)).map(({ asked, values, outcome }) =>
       recordOf(asked, { values, outcome: outcome ?? { closeReason: "abandoned" } }, title),
     );
@@ -125,19 +127,30 @@ export class Chat extends ChatReader {
   async delete(options: Abortable = {}): Promise<void> {
     const call = this.#call(options);
     const prefix = answersOf(this.name);
-    // Both precede the deletion, so that a successor keeps its streams. A worker removes what it creates later.
-    const incarnation = (await headOf(call, this.name))?.get("stream-incarnation");
-    const answers: string[] = [];
-    for await (const { stream } of list(this.#transport, prefix, options.signal)) {
-      // The others are those of chats below this name.
-      if (!stream.includes("/", prefix.length)) answers.push(stream);
-    }
     const send = sendAlone(this.#transport);
+    // A repeated request must not delete a successor.
+    const incarnation = (await headOf(call, this.name))?.get("stream-incarnation");
     if (incarnation) await deleteStreams(call, send, [this.name], incarnation);
-    await deleteStreams(call, send, answers);
+    // A worker looks for the chat after it has created a buffer, so it calls no model for one that this list lacks.
+    const answers = new Set<string>();
+    for await (const { stream } of list(this.#transport, prefix, options.signal, LINEARIZABLE)) {
+      // The others are those of chats below this name.
+      if (!stream.includes("/", prefix.length)) answers.add(stream);
+    }
+    if (answers.size === 0) return;
+    // A question precedes its streams, so this finds those that belong to a successor.
+    const successor = await despiteDeletion(() => wholeLogOf(call));
+    for (const stream of successor.questions.flatMap((asked) => streamsOf(this.name, asked))) answers.delete(stream);
+    await deleteStreams(call, send, [...answers]);
   }
 
   #call({ signal }: Abortable): ChatCall {
     return { transport: this.#transport, chat: this.name, signal };
   }
+}
+
+async function wholeLogOf(call: ChatCall): Promise<ChatLog> {
+  const log = await ChatLog.open(call, Infinity);
+  await log.extendUntil(() => false);
+  return log;
 }

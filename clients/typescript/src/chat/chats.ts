@@ -1,12 +1,13 @@
 // All chats below a name, such as those of one user.
 import { requireKnown } from "../known_options.js";
 import { list, type ListedStream } from "../list.js";
-import { isJson } from "../message.js";
+import { isJson, LINEARIZABLE } from "../message.js";
 import type { Transport } from "../transport.js";
 import type { Send } from "../write.js";
 import { answersOf, bucketOf } from "./layout.js";
 import { ChatLog, despiteDeletion } from "./log.js";
 import { LAST_DEFAULT, requireCount } from "./reader.js";
+import { titleOf } from "./title.js";
 import { deleteStreams } from "./writes.js";
 
 export interface ListedChat {
@@ -63,7 +64,7 @@ export class Chats {
     const readTitles = async () => {
       for (const chat of untitled) {
         const call = { transport: this.#transport, chat: chat.name, signal };
-        chat.title = await despiteDeletion(async () => (await ChatLog.open(call, 0)).title());
+        chat.title = await despiteDeletion(async () => titleOf(await ChatLog.open(call, 0)));
       }
     };
     await Promise.all(Array.from({ length: READS_MAX }, readTitles));
@@ -81,7 +82,7 @@ export class Chats {
 
   async #streamsBelow(prefix: string, signal: AbortSignal | undefined): Promise<ListedStream[]> {
     const streams: ListedStream[] = [];
-    for await (const listed of list(this.#transport, prefix, signal)) streams.push(listed);
+    for await (const listed of list(this.#transport, prefix, signal, LINEARIZABLE)) streams.push(listed);
     return streams;
   }
 }

@@ -1,19 +1,27 @@
 // Moves an answer that has ended from its buffer into the chat. Its worker does that, and so does a stop.
-import { hasCode, HoldfastError } from "../error.js";
-import { fork } from "../fork.js";
-import { incarnationOf } from "../message.js";
+import { hasCode, HoldfastError, isAnonymousDenial } from "../error.js";
+import { Lifecycle } from "../lifecycle.js";
+import { closeReasonOf, incarnationOf } from "../message.js";
+import { streamPath } from "../paths.js";
+import { sendAlone } from "../write.js";
 import { loadBuffers } from "./buffers.js";
 import { type AnswerRecord, type Asked, bufferOf, type Outcome, outcomeOf, SUBSTITUTE } from "./layout.js";
 import type { ChatLog } from "./log.js";
 import { Steps } from "./steps.js";
+import { titleOf } from "./title.js";
 import { isFinalMark, joinDeltas } from "./values.js";
-import { appendValue, SCRATCH_TTL_SECONDS } from "./writes.js";
+import { appendValue, callOf, headOf, SCRATCH_TTL_SECONDS } from "./writes.js";
 
 interface Answer {
   values: unknown[];
   outcome: Outcome;
   attempt?: string;
+  /** The offset after the values in the buffer, if that has them. */
+  end?: string;
 }
+
+/** Learns why an answer is in a substitute instead of a record. */
+type OnRefusal = (error: unknown) => void;
 
 /** A fork cannot drop the lifetime of its source. */
 const CENTURY_SECONDS = 100 * 365 * 86_400;
@@ -34,19 +42,19 @@ export function lifetimeOf({ headers }: ChatLog, seconds = SCRATCH_TTL_SECONDS):
   return { "stream-ttl": String(Math.min(Number(headers.get("stream-ttl") ?? Infinity), seconds)) };
 }
 
-/** Whether the chat will never take this record: it is closed, the record is too large, or a permission is missing. */
-export function isRefusal(error: unknown): boolean {
-  if (hasCode(error, "stream_closed", "forbidden")) return true;
+/** Whether no retry would store this record soon: the chat is closed or full, or the worker may not append to it. */
+function isRefusal(error: unknown): boolean {
+  if (hasCode(error, "stream_closed", "forbidden", "quota_exceeded") || isAnonymousDenial(error)) return true;
   return error instanceof HoldfastError && (error.status === 400 || error.status === 413);
 }
 
 /** Stores the record unless the question has one, and returns the outcome that counts. */
-export async function storeRecord(log: ChatLog, asked: Asked, answer: Answer): Promise<Outcome> {
+async function storeRecord(log: ChatLog, asked: Asked, answer: Answer): Promise<Outcome> {
   for (;;) {
     const earlier = log.recordOf(asked);
     if (earlier) return outcomeOf(earlier);
     const offset = log.next!;
-    const value = recordOf(asked, answer, await log.title());
+    const value = recordOf(asked, answer, await titleOf(log));
     try {
       // The condition excludes a second record, another incarnation, and a title that is out of date.
       const { next } = await appendValue(log.call, log.call.chat, value, { headers: { "if-match": `"${offset}"` } });
@@ -60,29 +68,55 @@ export async function storeRecord(log: ChatLog, asked: Asked, answer: Answer): P
   }
 }
 
-/** Follows the close of the buffer. `onRefusal` learns why the answer is in a substitute instead of a record. */
-export async function fold(log: ChatLog, asked: Asked, onRefusal?: (error: unknown) => void): Promise<Outcome> {
+/** A fork shares the values of the buffer, however many they are. */
+async function storeSubstitute(log: ChatLog, asked: Asked, { outcome, end }: Answer): Promise<void> {
+  const { call } = log;
+  const buffer = bufferOf(call.chat, asked);
+  const substitute = new Lifecycle(sendAlone(call.transport), buffer + SUBSTITUTE);
+  const content = end
+    ? { "stream-forked-from": streamPath(buffer), "stream-fork-offset": end }
+    : { "content-type": "text/plain" };
+  const closed = { "stream-closed": "true", "stream-close-reason": outcome.closeReason };
+  await substitute.request("PUT", { ...content, ...closed, ...lifetimeOf(log, CENTURY_SECONDS) }, callOf(call));
+}
+
+async function substituteOf({ call }: ChatLog, asked: Asked): Promise<Outcome | undefined> {
+  const headers = await headOf(call, bufferOf(call.chat, asked) + SUBSTITUTE);
+  return headers && { closeReason: closeReasonOf(headers) };
+}
+
+/** Gives a question its ending, unless it has one. Returns the outcome that counts. */
+export async function storeEnding(log: ChatLog, asked: Asked, answer: Answer, onRefusal?: OnRefusal): Promise<Outcome> {
+  // Another client may have removed the buffer for a substitute, which a record would override.
+  const substituted = answer.values.length === 0 && (await substituteOf(log, asked));
+  if (substituted) return substituted;
+  try {
+    return await storeRecord(log, asked, answer);
+  } catch (error) {
+    if (!isRefusal(error)) throw error;
+    if (!hasCode(error, "stream_closed")) onRefusal?.(error);
+  }
+  try {
+    await storeSubstitute(log, asked, answer);
+    return { closeReason: answer.outcome.closeReason };
+  } catch (error) {
+    const first = await substituteOf(log, asked);
+    if (!first) throw error;
+    return first;
+  }
+}
+
+/** Follows the close of the buffer. */
+export async function fold(log: ChatLog, asked: Asked, onRefusal?: OnRefusal): Promise<Outcome> {
   const { call } = log;
   const stream = bufferOf(call.chat, asked);
   const buffers = await loadBuffers(call, [stream, stream + SUBSTITUTE]);
   const substituted = buffers.get(stream + SUBSTITUTE)!.closeReason;
   if (substituted) return { closeReason: substituted };
-  // If the buffer is missing or open again, another client has folded it, and its record counts.
+  // If the buffer is missing or open again, another client has folded it, and its ending counts.
   const { values, offset, closeReason = "failed", isTrimmed } = buffers.get(stream)!;
   const details = closeReason === "failed" ? await new Steps(call, asked).loadFailure() : {};
   const outcome = outcomeOf({ ...details, closeReason });
-  const attempt = offset && !isTrimmed ? incarnationOf(offset) : undefined;
-  try {
-    return await storeRecord(log, asked, { values, outcome, attempt });
-  } catch (error) {
-    if (!isRefusal(error) || !offset) throw error;
-    const headers = {
-      ...lifetimeOf(log, CENTURY_SECONDS),
-      "stream-closed": "true",
-      "stream-close-reason": closeReason,
-    };
-    await fork(call.transport, stream, stream + SUBSTITUTE, { offset, headers, signal: call.signal });
-    if (!hasCode(error, "stream_closed")) onRefusal?.(error);
-    return { closeReason };
-  }
+  const end = isTrimmed ? undefined : offset;
+  return storeEnding(log, asked, { values, outcome, attempt: end && incarnationOf(end), end }, onRefusal);
 }

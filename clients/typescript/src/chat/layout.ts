@@ -91,6 +91,11 @@ export function bufferOf(chat: string, { question: { id }, token }: Pick<Asked, 
   return answersOf(chat) + (token ? `${id}.${token}` : id);
 }
 
+/** The buffer, and the streams that are named after it. */
+export function streamsOf(chat: string, asked: Asked): string[] {
+  return ["", STEPS, SUBSTITUTE].map((suffix) => bufferOf(chat, asked) + suffix);
+}
+
 /** Exists if a stop has arrived before its question. */
 export const earlyStopOf = (chat: string, id: string): string => `${answersOf(chat)}${id}.stop`;
 
@@ -113,10 +118,14 @@ export const isInherited = (chat: string, { token }: Asked): boolean => !!token 
 
 export const isId = (id: unknown): id is string => typeof id === "string" && ID.test(id);
 
+function fitsName(chat: string, id: string, token: string | undefined): boolean {
+  return new TextEncoder().encode(bufferOf(chat, { question: { id, prompt: "" }, token })).length <= NAME_BYTES_MAX;
+}
+
 /** Why a question with this id could get no answer in this chat, or nothing if it can. */
 export function problemOfId(chat: string, id: unknown, token?: string): string | undefined {
   if (!isId(id)) return `the id of a question must be 1 to 128 letters, digits, "-" or "_", not ${JSON.stringify(id)}`;
-  if (new TextEncoder().encode(bufferOf(chat, { question: { id, prompt: "" }, token })).length > NAME_BYTES_MAX) {
+  if (!fitsName(chat, id, token)) {
     return `the name of the answer would exceed ${NAME_BYTES_MAX} bytes; shorten the name of the chat or the id`;
   }
   return undefined;
@@ -151,7 +160,7 @@ export function isDecision(value: unknown): value is Decision {
 export function askedIn(chat: string, { value, offset, next }: Message): Asked | undefined {
   const { id, prompt, input, parent, decisions, token } = fieldsOf(value);
   const hasToken = typeof token === "string" && TOKEN.test(token);
-  if (!isId(id) || problemOfId(chat, id, hasToken ? token : undefined)) return undefined;
+  if (!isId(id) || !fitsName(chat, id, hasToken ? token : undefined)) return undefined;
   // The other fields of such a message are the application's own.
   if (!hasToken) return typeof prompt === "string" ? { question: { id, prompt }, offset, next } : undefined;
 

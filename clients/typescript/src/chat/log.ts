@@ -1,6 +1,6 @@
 // A contiguous part of one incarnation of a chat's stream, which grows at both ends on demand.
 import { DELETED, hasCode } from "../error.js";
-import { AS_MESSAGES, bytesBetween, incarnationOf, isBeginning, type Message } from "../message.js";
+import { AS_MESSAGES, bytesBetween, incarnationOf, isBeginning, LINEARIZABLE, type Message } from "../message.js";
 import { query, streamPath } from "../paths.js";
 import type { Transport } from "../transport.js";
 import { type AnswerRecord, type Asked, askedIn, isRecord, titleIn } from "./layout.js";
@@ -15,7 +15,6 @@ export interface ChatCall {
 /** A turn has two messages. The rest is for titles, and for records that follow later questions. */
 const SLACK = 4;
 const PAGE_MAX = 1024;
-const TITLE_CHARACTERS = 100;
 
 const keyOf = (id: string, token: string | undefined) => `${id}.${token ?? ""}`;
 
@@ -30,10 +29,11 @@ export class ChatLog {
   isBehind = false;
   /** The headers of the last read. */
   headers = new Headers();
+  /** The last one that this part has stored. */
+  title: string | undefined;
   /** The start of this part, unless nothing precedes it. */
   #start: string | undefined;
   #pageSize = 16;
-  #title: string | undefined;
   readonly #records = new Map<string, Message<AnswerRecord>>();
 
   private constructor(call: ChatCall) {
@@ -98,7 +98,7 @@ export class ChatLog {
       if (asked) this.questions.push(asked);
       const isFirst = isRecord(value) && !this.#records.has(keyOf(value.answer, value.token));
       if (isFirst) this.#records.set(keyOf(value.answer, value.token), { ...message, value });
-      this.#title = titleIn(value) ?? this.#title;
+      this.title = titleIn(value) ?? this.title;
       this.next = message.next;
     }
   }
@@ -119,6 +119,17 @@ export class ChatLog {
   async refresh(): Promise<void> {
     do await this.readNewer();
     while (this.isBehind);
+  }
+
+  /** Reads up to the tail, unless this incarnation is gone. */
+  async exists(): Promise<boolean> {
+    try {
+      await this.refresh();
+      return true;
+    } catch (error) {
+      if (!hasCode(error, ...DELETED)) throw error;
+      return false;
+    }
   }
 
   /** Reads older pages until the condition holds, or there is none. */
@@ -149,45 +160,13 @@ export class ChatLog {
     return this.questions.slice(Math.max(0, this.questions.length - count));
   }
 
-  /** The question, after at most this many earlier turns that it follows. Decisions do not count. */
-  async branchOf(asked: Asked, turns: number): Promise<Asked[]> {
-    const branch = [asked];
-    for (let remaining = turns; ;) {
-      const { question, offset } = branch[0]!;
-      if (!question.decisions) remaining--;
-      if (remaining < 0 || question.parent === null) break;
-      // Offsets sort as text.
-      const isParent = (other: Asked) =>
-        other.offset < offset && (question.parent ?? other.question.id) === other.question.id;
-      const parent = await this.findLast(isParent);
-      if (!parent) break;
-      branch.unshift(parent);
-    }
-    // The answer that a decision continues may be trimmed.
-    const first = branch.findIndex(({ question }) => !question.decisions);
-    return first < 0 ? [asked] : branch.slice(first);
-  }
-
-  /** The last one that was stored, or else the beginning of the first text. */
-  async title(): Promise<string> {
-    await this.extendUntil(() => this.#title !== undefined);
-    if (this.#title) return this.#title;
-    const prompt = this.questions.find(({ question }) => question.prompt.trim())?.question.prompt ?? "";
-    // A character has at most two units.
-    const beginning = prompt
-      .trim()
-      .replace(/\s+/g, " ")
-      .slice(0, 2 * TITLE_CHARACTERS);
-    return [...beginning].slice(0, TITLE_CHARACTERS).join("");
-  }
-
   /** Adds the page of the last read. */
   #prepend(messages: Message[]): void {
     const older = new ChatLog(this.call);
     older.append(messages);
     this.questions = [...older.questions, ...this.questions];
     for (const [key, record] of older.#records) this.#records.set(key, record);
-    this.#title ??= older.#title;
+    this.title ??= older.title;
     const start = this.headers.get("stream-offset")!;
     const isFirst = isBeginning(start) || start === this.headers.get("stream-earliest-offset");
     this.#start = isFirst ? undefined : start;
@@ -195,7 +174,7 @@ export class ChatLog {
 
   async #read(range: { tail?: number; before?: string; offset?: string }): Promise<Message[]> {
     const { transport, chat, signal } = this.call;
-    const path = streamPath(chat) + query({ ...range, ...AS_MESSAGES });
+    const path = streamPath(chat) + query({ ...range, ...AS_MESSAGES, ...LINEARIZABLE });
     const response = await transport.request(path, { persistent: true, retryMs: transport.retryMs, signal });
     this.headers = response.headers;
     return (await response.json()) as Message[];

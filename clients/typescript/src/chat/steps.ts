@@ -1,8 +1,7 @@
 // What the attempts of one answer pass on: the results of `once()`, and why the answer has failed.
-import { DELETED, hasCode } from "../error.js";
-import { read } from "../read.js";
 import type { ToolResult } from "../tool_results.js";
 import { throwIfAborted } from "../waiting.js";
+import { loadBuffers } from "./buffers.js";
 import { type Asked, bufferOf, fieldsOf, type Outcome, STEPS } from "./layout.js";
 import type { ChatCall } from "./log.js";
 import { appendValue, SCRATCH_TTL_SECONDS } from "./writes.js";
@@ -54,8 +53,8 @@ export class Steps {
     this.stream = this.#buffer + STEPS;
   }
 
-  /** `signal` is that of the attempt. */
-  onceFor(signal: AbortSignal): Once {
+  /** `signal` is that of the attempt. `onLateResult` follows a result that is stored after the abort. */
+  onceFor(signal: AbortSignal, onLateResult: () => Promise<void>): Once {
     return async <T>(key: unknown, step: (idempotencyKey: string) => T | PromiseLike<T>): Promise<Awaited<T>> => {
       if (key === undefined || typeof step !== "function") throw new TypeError("once() takes a key and a function");
       const name = canonicalJson(key);
@@ -66,10 +65,17 @@ export class Steps {
         this.#unclaimed.push(THROWN);
         throw error;
       });
+      // The TTL covers a failure.
+      if (isStored && signal.aborted) await onLateResult().catch(() => {});
       const result = (json === undefined ? undefined : JSON.parse(json)) as Awaited<T>;
       if (isStored) this.#unclaimed.push(canonicalJson(result));
       return result;
     };
+  }
+
+  /** The calls so far were not those of tools, so they must not protect a tool that has the same result. */
+  beginOutput(): void {
+    this.#unclaimed.length = 0;
   }
 
   /** Whether the result of a tool is that of a call of `once()`. Each call protects one tool. */
@@ -122,12 +128,7 @@ export class Steps {
   }
 
   async #load(): Promise<Entry[]> {
-    const { transport, signal } = this.#call;
-    try {
-      return (await read(transport, this.stream, { signal })).map(({ value }) => fieldsOf(value));
-    } catch (error) {
-      if (!hasCode(error, ...DELETED)) throw error;
-      return [];
-    }
+    const buffers = await loadBuffers(this.#call, [this.stream]);
+    return buffers.get(this.stream)!.values.map(fieldsOf);
   }
 }

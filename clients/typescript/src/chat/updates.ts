@@ -1,4 +1,5 @@
 // Follows one answer: in its buffer while it runs, and in its record once it has ended.
+import { DELETED, hasCode } from "../error.js";
 import type { History, HistoryOptions } from "../history.js";
 import { incarnationOf, isBeginning } from "../message.js";
 import { onAbort, sleep } from "../waiting.js";
@@ -31,7 +32,7 @@ export interface Reading {
 
 type Ended = Pick<LoadedTurn, "values" | "attempt"> & { outcome: Outcome };
 
-/** Neither a trim of the question nor a substitute causes an event for this reader, so it must poll. */
+/** A trim of the question, a substitute and the deletion of a closed chat cause no event, so a reader must poll. */
 const FIRST_POLL_MS = 500;
 const POLL_MAX_MS = 5000;
 
@@ -50,7 +51,6 @@ export async function* followTurn(
   }
   if (attempt && values.length > 0) {
     const update = restAfter(turn, progress);
-    // A local read may be behind the reader.
     if (update.discard || update.values.length > 0) {
       progress = { offset: buffer!.offset!, size: sizeOf(values) };
       yield { ...update, progress };
@@ -135,7 +135,11 @@ async function awaitRecord(client: Reading, call: ChatCall, asked: Asked): Promi
  * 1. An attempt claims the buffer, and then fails it if the question is trimmed.
  * 2. A reader finds the question trimmed, and then the buffer missing. Any attempt must claim it later, and so fails.
  */
-async function pollEnding(call: ChatCall, asked: Asked, isRunning: () => boolean): Promise<Ended | undefined> {
+async function pollEnding(
+  call: ChatCall,
+  asked: Asked,
+  isRunning: () => boolean,
+): Promise<Ended | "deleted" | undefined> {
   for (let pauseMs = FIRST_POLL_MS; ; pauseMs = isRunning() ? FIRST_POLL_MS : Math.min(2 * pauseMs, POLL_MAX_MS)) {
     await sleep(pauseMs, call.signal);
     if (call.signal?.aborted) return undefined;
@@ -149,7 +153,8 @@ async function pollEnding(call: ChatCall, asked: Asked, isRunning: () => boolean
       if (isLost && !buffer?.offset) return { values: [], outcome: { closeReason: "failed" } };
       // The worker may have died before it wrote the record, and no other gets this question.
       if (isLost && buffer?.closeReason) return { values, attempt, outcome: { closeReason: buffer.closeReason } };
-    } catch {
+    } catch (error) {
+      if (hasCode(error, ...DELETED)) return "deleted";
       // A reader outlasts an outage, and its loops report the errors that are permanent.
     }
   }

@@ -38,6 +38,11 @@ export function asDelta(value: unknown): Delta | undefined {
   return typeof delta === "string" ? { ...fields, delta } : undefined;
 }
 
+/** The delta with another text, in the field that it has for that. */
+function withText(chunk: Chunk, text: string): Chunk {
+  return chunk.delta === undefined ? { ...chunk, text } : { ...chunk, delta: text };
+}
+
 export function textOfValue(value: unknown): string {
   if (typeof value === "string") return value;
   const delta = asDelta(value);
@@ -74,7 +79,8 @@ export function joinDeltas(values: unknown[]): unknown[] {
     const last = asDelta(previous);
     const next = asDelta(value);
     const continuesLast = last && next && last.type === next.type && last.id === next.id;
-    if (continuesLast) joined[joined.length - 1] = { ...last, ...next, delta: last.delta + next.delta };
+    if (continuesLast)
+      joined[joined.length - 1] = withText({ ...(previous as Chunk), ...(value as Chunk) }, last.delta + next.delta);
     else if (typeof previous === "string" && typeof value === "string") joined[joined.length - 1] = previous + value;
     else joined.push(value);
   }
@@ -99,7 +105,7 @@ export function restOf(values: unknown[], size: number): unknown[] {
     if (remaining === 0) return values.slice(index);
     if (remaining < sizeOfValue(value)) {
       const delta = asDelta(value);
-      const rest = delta ? { ...delta, delta: delta.delta.slice(remaining) } : (value as string).slice(remaining);
+      const rest = delta ? withText(value as Chunk, delta.delta.slice(remaining)) : (value as string).slice(remaining);
       return [rest, ...values.slice(index + 1)];
     }
     remaining -= sizeOfValue(value);

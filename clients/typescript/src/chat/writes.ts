@@ -1,6 +1,7 @@
 // The requests with which a chat and the streams of its answers are changed.
 import { DELETED, hasCode } from "../error.js";
 import { Lifecycle } from "../lifecycle.js";
+import { LINEARIZABLE } from "../message.js";
 import { query, streamPath } from "../paths.js";
 import { headersOf } from "../plain.js";
 import { Producers } from "../producer.js";
@@ -57,7 +58,7 @@ export async function deleteStreams(
 /** Returns nothing if the stream does not exist. Unlike a read, this does not renew its TTL. */
 export async function headOf(call: ChatCall, stream: string): Promise<Headers | undefined> {
   const request = { ...callOf(call), init: { method: "HEAD" } };
-  const { response, error } = await call.transport.send(streamPath(stream), request);
+  const { response, error } = await call.transport.send(streamPath(stream) + query(LINEARIZABLE), request);
   if (!error) return response.headers;
   // The response to this method has no code.
   if (error.status !== 404 && error.status !== 410) throw error;
