@@ -1,5 +1,5 @@
 // A route of the test build: four responses in turn, in the Edge runtime.
-import { holdfast } from "../../../holdfast.mjs";
+import { holdfast } from "../../../holdfast.ts";
 
 export const runtime = "edge";
 

@@ -1,7 +1,19 @@
 import type { ReactNode } from "react";
 
-export const metadata = { title: "Chat" };
+import { Sidebar } from "./sidebar.tsx";
+import "./styles.css";
+
+export const metadata = { title: "Bookshop assistant" };
+export const viewport = { interactiveWidget: "resizes-content" };
 
 export default function Layout({ children }: { children: ReactNode }) {
-  return <html lang="en"><body>{children}</body></html>;
+  return (
+    <html lang="en">
+      <body>
+        <a className="skip" href="#question">Skip to the message box</a>
+        <Sidebar />
+        <main>{children}</main>
+      </body>
+    </html>
+  );
 }

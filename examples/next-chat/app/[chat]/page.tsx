@@ -5,7 +5,8 @@ import { readUIMessageStream, type UIMessageChunk } from "ai";
 import { useParams } from "next/navigation";
 import { useEffect, useState } from "react";
 
-import { Conversation, type Message } from "./conversation";
+import { Conversation } from "./conversation.tsx";
+import type { Message } from "./parts.tsx";
 
 export default function Page() {
   const { chat } = useParams<{ chat: string }>();
@@ -21,6 +22,13 @@ export default function Page() {
     };
   }, [chat]);
 
-  if (loaded instanceof Error) return <p role="alert">{loaded.message}</p>;
-  return loaded ? <Conversation {...loaded} /> : <p>Loading…</p>;
+  if (!loaded) return <p className="centered hint loading" role="status">Loading the chat…</p>;
+  if (!(loaded instanceof Error)) return <Conversation loaded={loaded} />;
+  return (
+    <div className="centered" role="alert">
+      <h1>This chat could not be loaded</h1>
+      <p className="hint">{loaded.message}</p>
+      <button onClick={() => location.reload()}>Reload</button>
+    </div>
+  );
 }

@@ -1,18 +1,39 @@
-// All requests of one chat. Its name contains the user, so no user can reach the chat of another.
+// One chat of the user.
+import { HoldfastError } from "@holdfast/client";
 import { serveChat } from "@holdfast/client/ai-sdk";
+import { notFound } from "next/navigation";
+import { z } from "zod";
 
-import { holdfast } from "../../../../holdfast.mjs";
-import { signedInUser } from "../../../user";
+import { holdfast } from "../../../../holdfast.ts";
+import { chatsOfUser } from "../../user.ts";
 
-/** A page of another site can reach this server by pointing its own name at 127.0.0.1, but it cannot change `Host`. */
-const LOCAL_HOST = /^(127\.0\.0\.1|localhost)(:\d+)?$/;
-
-async function handle(request: Request, { params }: { params: Promise<{ chat: string }> }): Promise<Response> {
-  // Remove this check once `signedInUser()` authenticates.
-  if (!LOCAL_HOST.test(request.headers.get("host") ?? "")) return new Response("Unknown host.", { status: 403 });
-  const { chat } = await params;
-  if (!/^[0-9a-f-]{36}$/.test(chat)) return new Response("There is no such chat.", { status: 404 });
-  return serveChat(holdfast, `next-chats/${await signedInUser()}/${chat}`, request);
+interface Context {
+  params: Promise<{ chat: string }>;
 }
 
-export { handle as GET, handle as PUT };
+const Renaming = z.object({ title: z.string().trim().min(1).max(100) });
+
+async function nameOf({ params }: Context): Promise<string> {
+  const { chat } = await params;
+  if (!/^[0-9a-f-]{36}$/.test(chat)) notFound();
+  return `${await chatsOfUser()}/${chat}`;
+}
+
+/** All requests of the transport. */
+async function serve(request: Request, context: Context): Promise<Response> {
+  return serveChat(holdfast, await nameOf(context), request, { last: 20 });
+}
+
+export { serve as DELETE, serve as GET, serve as PUT };
+
+export async function PATCH(request: Request, context: Context): Promise<Response> {
+  const { data } = Renaming.safeParse(await request.json().catch(() => null));
+  if (!data) return new Response("A title has 1 to 100 characters.", { status: 400 });
+  try {
+    await holdfast.chat(await nameOf(context)).rename(data.title);
+  } catch (error) {
+    if (error instanceof HoldfastError && error.status === 404) notFound();
+    throw error;
+  }
+  return new Response(null, { status: 204 });
+}
