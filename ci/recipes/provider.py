@@ -1,4 +1,4 @@
-"""A mock of OpenAI's Chat Completions and Anthropic's Messages, with one scripted behaviour."""
+"""A mock of OpenAI's Chat Completions and Responses, and of Anthropic's Messages, with one scripted behaviour."""
 
 import asyncio
 import json
@@ -14,10 +14,12 @@ ERROR = {"type": "overloaded_error", "message": "scripted failure"}
 class Behaviour(Enum):
     SUCCESS = auto()
     TOKEN_LIMIT = auto()
+    CONTENT_FILTER = auto()
     COMPATIBLE_SERVER = auto()
     """Finishes with a reason of its own, after a choice without a delta."""
     FAILING_REASON = auto()
     RATE_LIMIT = auto()
+    BAD_REQUEST = auto()
     ERROR_EVENT = auto()
     BROKEN_CONNECTION = auto()
     NO_FINAL_EVENT = auto()
@@ -34,6 +36,14 @@ class Events:
 
 
 OTHER_REASONS = {Behaviour.COMPATIBLE_SERVER: "eos", Behaviour.FAILING_REASON: "abort"}
+REJECTIONS = {
+    Behaviour.RATE_LIMIT: ("429 Too Many Requests", "rate_limit_error"),
+    Behaviour.BAD_REQUEST: ("400 Bad Request", "invalid_request_error"),
+}
+
+
+def event(kind: str, **fields: object) -> str:
+    return f"event: {kind}\ndata: {json.dumps({'type': kind, **fields})}\n\n"
 
 
 def openai_events(behaviour: Behaviour) -> Events:
@@ -45,7 +55,8 @@ def openai_events(behaviour: Behaviour) -> Events:
         return chunk(choices=[{"index": 0, "delta": fields, "finish_reason": finish_reason}])
 
     usage = chunk(choices=[], usage={"prompt_tokens": 1, "completion_tokens": 3, "total_tokens": 4})
-    reason = (OTHER_REASONS | {Behaviour.TOKEN_LIMIT: "length"}).get(behaviour, "stop")
+    cuts = {Behaviour.TOKEN_LIMIT: "length", Behaviour.CONTENT_FILTER: "content_filter"}
+    reason = (OTHER_REASONS | cuts).get(behaviour, "stop")
     # Azure's asynchronous content filter sends such choices.
     annotation = chunk(choices=[{"index": 0, "finish_reason": None, "content_filter_results": {}}])
     annotations = [annotation] if behaviour is Behaviour.COMPATIBLE_SERVER else []
@@ -56,11 +67,32 @@ def openai_events(behaviour: Behaviour) -> Events:
     )
 
 
-def anthropic_events(behaviour: Behaviour) -> Events:
-    def event(kind: str, **fields: object) -> str:
-        return f"event: {kind}\ndata: {json.dumps({'type': kind, **fields})}\n\n"
+def responses_events(behaviour: Behaviour) -> Events:
+    def numbered(kind: str, **fields: object) -> str:
+        return event(f"response.{kind}", sequence_number=0, **fields)
 
-    reason = (OTHER_REASONS | {Behaviour.TOKEN_LIMIT: "max_tokens"}).get(behaviour, "end_turn")
+    reasons = {Behaviour.TOKEN_LIMIT: "max_output_tokens", Behaviour.CONTENT_FILTER: "content_filter"}
+    reason = (reasons | {Behaviour.FAILING_REASON: "abort"}).get(behaviour)
+    response = {"id": "r", "object": "response", "model": "mock", "output": []}
+    incomplete = numbered("incomplete", response=response | {"incomplete_details": {"reason": reason}})
+    place = {"item_id": "m", "output_index": 0, "content_index": 0}
+    item = {"id": "m", "type": "message", "role": "assistant", "content": []}
+    completed = numbered("completed", response=response | {"output": [item]})
+    return Events(
+        words=[
+            numbered("created", response=response),
+            numbered("output_item.added", output_index=0, item=item),
+            numbered("content_part.added", part={"type": "output_text", "text": "", "annotations": []}, **place),
+            *(numbered("output_text.delta", delta=word, logprobs=[], **place) for word in WORDS),
+        ],
+        final=[incomplete if reason else completed],
+        error=event("error", sequence_number=0, message=ERROR["message"]),
+    )
+
+
+def anthropic_events(behaviour: Behaviour) -> Events:
+    cuts = {Behaviour.TOKEN_LIMIT: "max_tokens", Behaviour.CONTENT_FILTER: "refusal"}
+    reason = (OTHER_REASONS | cuts).get(behaviour, "end_turn")
     usage = {"input_tokens": 1, "output_tokens": 3}
     message = {"id": "m", "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
     return Events(
@@ -79,7 +111,7 @@ def anthropic_events(behaviour: Behaviour) -> Events:
     )
 
 
-ROUTES = {"/v1/chat/completions": openai_events, "/v1/messages": anthropic_events}
+ROUTES = {"/v1/chat/completions": openai_events, "/v1/responses": responses_events, "/v1/messages": anthropic_events}
 
 
 class Provider:
@@ -105,16 +137,15 @@ class Provider:
             await reader.readexactly(int(re.findall(r"content-length: (\d+)", head)[0]))
             events = ROUTES[head.split()[1]](self.behaviour)
             self.requests += 1
-            if self.behaviour is Behaviour.RATE_LIMIT:
-                begin("429 Too Many Requests", "content-type: application/json", "retry-after-ms: 1")
-                send(json.dumps({"error": ERROR | {"type": "rate_limit_error"}}), "")
+            if self.behaviour in REJECTIONS:
+                status, kind = REJECTIONS[self.behaviour]
+                begin(status, "content-type: application/json", "retry-after-ms: 1")
+                send(json.dumps({"error": ERROR | {"type": kind}}), "")
                 return
             begin("200 OK", "content-type: text/event-stream")
             send(*events.words)
             await self.words_were_read.wait()
             match self.behaviour:
-                case Behaviour.SUCCESS | Behaviour.TOKEN_LIMIT | Behaviour.COMPATIBLE_SERVER | Behaviour.FAILING_REASON:
-                    send(*events.final, "")
                 case Behaviour.ERROR_EVENT:
                     send(events.error, "")
                 case Behaviour.NO_FINAL_EVENT:
@@ -125,3 +156,5 @@ class Provider:
                     with suppress(ConnectionError):
                         await reader.read()
                     self.client_has_left.set()
+                case _:
+                    send(*events.final, "")
