@@ -25,9 +25,9 @@ FORMS = {
 
 
 def test_finish_reason_tells_a_normal_end_from_a_failure():
-    for reason in ("stop", "length", "eos", "end_turn", "COMPLETE"):
+    for reason in ("stop", "tool_calls", "eos", "end_turn", "COMPLETE"):
         require_finished(reason)
-    for reason in (None, "", "abort", "ERROR"):
+    for reason in (None, "", "abort", "ERROR", "length", "SAFETY"):
         with pytest.raises(HoldfastError, match="source_failed"):
             require_finished(reason)
 
@@ -46,8 +46,10 @@ def test_last_part_of_a_ui_message_stream_decides_the_ending(client, name, form)
     assert client.respond(f"{name}/own", form(failures), encode=repr).close_reason == "complete"
     for index, own in enumerate([[STEP, {"type": "log"}, {"type": "end-step"}], [STEP | {"name": "build"}, *failures]]):
         assert client.respond(f"{name}/own-{index}", form(own), encode=repr).close_reason == "complete"
-    finished = [STEP, {"type": "finish", "finishReason": "length"}]
+    finished = [STEP, {"type": "finish", "finishReason": "stop"}]
     assert client.respond(f"{name}/finished", form(finished), encode=repr).close_reason == "complete"
+    cut = [STEP, {"type": "finish", "finishReason": "content-filter"}]
+    assert client.respond(f"{name}/cut", form(cut), encode=repr).finish_reason == "content-filter"
 
 
 def test_fields_of_a_pydantic_model_are_not_stored_as_the_answer(client, name):
