@@ -83,7 +83,8 @@ export class MessageChunks {
     this.isFinal = true;
     const content = turn.values.flatMap((value) => this.convert(value));
     const { closeReason } = turn;
-    return [...decided, ...content, ...(closeReason ? this.end({ ...turn, closeReason }).chunks : [])];
+    const ending = closeReason ? this.end({ ...turn, closeReason }) : [];
+    return [...decided, ...content, ...ending.filter(({ type }) => type !== "error")];
   }
 
   /** Begins a turn, which continues the message if it has decisions. */
@@ -93,6 +94,15 @@ export class MessageChunks {
     const chunks = this.#calls.open.chunksOf(decisions ?? []).flatMap((chunk) => this.convert(chunk));
     this.#callsBeforeTurn = new Calls(this.#calls);
     return chunks;
+  }
+
+  /** Applies the decisions that have come with the next question, and so have not continued the message. */
+  settle(decisions: Decision[]): Chunk[] {
+    const chunks = this.begin(decisions);
+    // `sendMessage()` without a message would continue this one for as long as it has an approval without a result.
+    const denied =
+      this.#audience === "page" ? [...this.openCalls.all].filter(([, call]) => call.approved === false) : [];
+    return [...chunks, ...denied.flatMap(([toolCallId]) => this.convert({ type: "tool-output-denied", toolCallId }))];
   }
 
   /** The chunks that remove the attempt, unless there are none that could. */
@@ -137,23 +147,27 @@ export class MessageChunks {
     }
   }
 
-  /** The last chunks of the turn, and the error that follows them after a failure. */
-  end(outcome: Outcome): { chunks: Chunk[]; error?: Chunk } {
+  /** The last chunks of the turn, which end with a `finish` or an `error`. */
+  end(outcome: Outcome, isStopped = false): Chunk[] {
     const { closeReason, finishReason } = outcome;
     const errorText = isFailure(outcome) ? this.#errorText || "The answer has failed." : undefined;
     const data: ChatEnding = { closeReason, ...(finishReason && { finishReason }), ...(errorText && { errorText }) };
     const chunks = [...this.#ends.values()];
     // The SDK would wait for their results, and a provider would reject them.
-    const interrupted = closeReason === "complete" ? [] : [...this.#calls.open.all.keys()];
-    for (const toolCallId of interrupted) {
-      chunks.push(...this.convert({ type: "tool-output-error", toolCallId, errorText: INTERRUPTED }));
+    const interrupted = closeReason === "complete" ? [] : [...this.#calls.open.all];
+    for (const [toolCallId, { hasInput, approved }] of interrupted) {
+      // The model has not finished this call, so it does not get it back.
+      if (!hasInput && this.#audience === "model") this.#calls.open.all.delete(toolCallId);
+      else if (approved === false) chunks.push(...this.convert({ type: "tool-output-denied", toolCallId }));
+      else chunks.push(...this.convert({ type: "tool-output-error", toolCallId, errorText: INTERRUPTED }));
     }
-    if (this.#owesBoundary) chunks.push(BOUNDARY);
+    // The SDK would send these errors by itself, again and again if each call of the model exceeds its limit.
+    if (this.#owesBoundary || interrupted.length > 0) chunks.push(BOUNDARY);
     chunks.push({ type: "data-ending", data });
-    if (errorText) return { chunks, error: { type: "error", errorText } };
+    if (errorText) return [...chunks, { type: "error", errorText }];
     // After this reason, the SDK sends nothing by itself, and its queue resumes with the next message.
-    const reason = closeReason === "cancelled" ? "interrupted" : this.#finishReason;
-    return { chunks: [...chunks, { type: "finish", finishReason: reason }] };
+    const reason = closeReason === "cancelled" || isStopped ? "interrupted" : this.#finishReason;
+    return [...chunks, { type: "finish", finishReason: reason }];
   }
 
   #resetAttempt(): void {
@@ -188,6 +202,7 @@ export class MessageChunks {
     if (this.#boundary === "missing") return [];
     for (const [id, { step }] of this.#calls.ids) if (step === this.#calls.step) this.#calls.open.all.delete(id);
     const kept = this.#shown.slice(0, this.#shownBeforeStep);
+    this.#owesBoundary = kept.some(({ toolCallId }) => toolCallId !== undefined);
     this.#shown = [];
     this.#ends.clear();
     return [{ type: "reset-step" }, ...kept.flatMap((chunk) => this.#show(chunk))];
@@ -202,20 +217,30 @@ export class MessageChunks {
   }
 
   #convertOther(chunk: Chunk): Chunk[] {
+    if (this.#lacksCall(chunk)) return [];
     const { type, toolCallId } = chunk;
-    const { open, ids, step } = this.#calls;
-    const isInput = type.startsWith("tool-input-");
-    // The SDK throws at the result of a call that it does not know.
-    if (toolCallId !== undefined && !isInput && !ids.has(toolCallId)) return [];
-    open.observe(chunk);
+    this.#calls.open.observe(chunk);
     if (toolCallId === undefined) return this.#show(chunk);
+    const isInput = type.startsWith("tool-input-");
+    const boundary = isInput && this.#boundary === "missing" ? this.#startStep() : [];
+    const { ids, step } = this.#calls;
     const known = ids.get(toolCallId);
     if (isInput) this.#owesBoundary = false;
     // Some providers number the calls of each step anew. Within one step, the SDK would merge them.
-    if (isInput && known?.step !== step) {
+    if (isInput && type !== "tool-input-delta" && known?.step !== step) {
       ids.set(toolCallId, { id: known && this.#audience === "page" ? `${toolCallId}:${step}` : toolCallId, step });
     }
-    return this.#show({ ...chunk, toolCallId: this.pageIdOf(toolCallId) });
+    return [...boundary, ...this.#show({ ...chunk, toolCallId: this.pageIdOf(toolCallId) })];
+  }
+
+  /** The SDK throws at a chunk for a call that it does not know, and ignores the rest of the answer. */
+  #lacksCall({ type, toolCallId, approvalId }: Chunk): boolean {
+    const { open, ids } = this.#calls;
+    if (type === "tool-approval-response")
+      return ![...open.all.values()].some((call) => call.approvalId === approvalId);
+    if (toolCallId === undefined) return false;
+    if (type === "tool-input-delta") return open.all.get(toolCallId)?.hasInput !== false;
+    return !type.startsWith("tool-input-") && !ids.has(toolCallId);
   }
 
   #show(chunk: Chunk): Chunk[] {

@@ -1,6 +1,6 @@
 // Builds the UI messages of the AI SDK from stored turns, with the SDK's own reader.
 import { answerIdOf, type Audience, MessageChunks } from "./chunks.js";
-import { fieldsOf, partsOfInput, type Question } from "./layout.js";
+import { type Decision, fieldsOf, isDecision, partsOfInput, type Question } from "./layout.js";
 import type { StoredTurn } from "./turns.js";
 import type { Chunk } from "./values.js";
 
@@ -56,9 +56,33 @@ export function messageOfQuestion({ id, prompt, input }: Question): UiMessage {
   };
 }
 
-/** The answer to a question, with those to the decisions that continue it. */
-export function messageOfAnswer(exchange: StoredTurn[], audience: Audience, build: BuildMessage): Promise<UiMessage> {
+/** What a page has decided about the answer before its question, without continuing that answer. */
+function decisionsBefore(question: Question | undefined): Decision[] {
+  const { decisions } = partsOfInput(question?.input) ? fieldsOf(question?.input) : {};
+  return Array.isArray(decisions) ? decisions.filter(isDecision) : [];
+}
+
+/** The answer to a question, with those to the decisions that continue it. `next` is the question that follows. */
+export function messageOfAnswer(
+  exchange: StoredTurn[],
+  next: Question | undefined,
+  audience: Audience,
+  build: BuildMessage,
+): Promise<UiMessage> {
   const message = new MessageChunks(audience);
   const chunks = exchange.flatMap((turn) => message.replay(turn));
-  return build([{ type: "start", messageId: answerIdOf(exchange[0]!.id) }, ...chunks]);
+  const settled = next ? message.settle(decisionsBefore(next)) : [];
+  return build([{ type: "start", messageId: answerIdOf(exchange[0]!.id) }, ...chunks, ...settled]);
+}
+
+export const isTool = ({ type }: UiPart): boolean => type.startsWith("tool-") || type === "dynamic-tool";
+
+/** Each step but the first begins with its `step-start`. */
+export function stepsOf(parts: readonly UiPart[]): UiPart[][] {
+  const steps: UiPart[][] = [[]];
+  for (const part of parts) {
+    if (part.type === "step-start") steps.push([]);
+    steps.at(-1)!.push(part);
+  }
+  return steps;
 }

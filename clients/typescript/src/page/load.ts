@@ -1,9 +1,8 @@
 // Loads a chat for `useChat`.
-import { isFailure } from "../chat/chunks.js";
 import { exchangesOf } from "../chat/tool_calls.js";
 import { builderOf, type ReadMessages } from "../chat/ui_messages.js";
 import { randomId } from "../random_id.js";
-import { waitsForPage } from "./questions.js";
+import { needsReplay } from "./questions.js";
 import { RouteClient, type RouteOptions } from "./route_client.js";
 import { HoldfastChatTransport } from "./transport.js";
 import { Tree } from "./tree.js";
@@ -41,12 +40,11 @@ export async function loadChat<Message, SdkChunk>(
   const tree = new Tree(build);
   tree.addNewer(page);
   tree.before = page.before;
-  // The branch of the latest question may have few of the last turns.
-  await tree.loadUntil(route, tree.latest, page.turns.length, signal);
+  // The branch of the latest question may have few of the last turns. A few edits are not worth another request.
+  await tree.loadUntil(route, tree.latest, page.turns.length / 2, signal);
   tree.show(tree.latest);
-  const branch = tree.branch();
-  // Only a stream can set the error of `useChat`, or make it run a tool.
-  if (tree.tip) tree.tip.needsReplay = isFailure(tree.tip) || waitsForPage(exchangesOf(branch).at(-1) ?? []);
-  const messages = (await tree.messagesOf(branch)) as Message[];
-  return { id: randomId(), messages, transport: new HoldfastChatTransport(route, tree) };
+  const messages = await tree.messagesOf(tree.branch());
+  const exchange = exchangesOf(tree.branch()).at(-1);
+  if (exchange && needsReplay(exchange, messages.at(-1)!)) tree.toReplay = tree.tip;
+  return { id: randomId(), messages: messages as Message[], transport: new HoldfastChatTransport(route, tree) };
 }

@@ -1,13 +1,20 @@
-// Reads from the messages of `useChat` what the page asks.
-import { MessageChunks } from "../chat/chunks.js";
+// Reads from the messages of `useChat` what the page asks, and from the turns what the page has yet to do.
+import { isFailure, MessageChunks } from "../chat/chunks.js";
 import { type Decision, promptOf, type Question } from "../chat/layout.js";
 import type { StoredTurn } from "../chat/turns.js";
-import type { UiMessage } from "../chat/ui_messages.js";
+import { isTool, stepsOf, type UiMessage } from "../chat/ui_messages.js";
 
 /** The content of a question, which is a plain text unless the message or its request has more. */
-export function contentOf({ parts, metadata }: UiMessage, body: unknown): Pick<Question, "prompt" | "input"> {
+export function contentOf(
+  { parts, metadata }: UiMessage,
+  body: unknown,
+  unsent: Decision[],
+): Pick<Question, "prompt" | "input"> {
+  // An approval has no effect without a continuation.
+  const settling = unsent.filter(({ approved, output, errorText }) => !approved || (errorText ?? output) !== undefined);
+  const decisions = settling.length > 0 ? settling : undefined;
   // A copy, because the page may change its messages before a request is repeated.
-  const input = JSON.parse(JSON.stringify({ parts, metadata, body })) as object;
+  const input = JSON.parse(JSON.stringify({ parts, metadata, body, decisions })) as object;
   const [part] = parts;
   const isText = parts.length === 1 && part?.type === "text" && Object.keys(part).length === 2;
   const prompt = promptOf(input);
@@ -35,8 +42,19 @@ export function decisionsIn({ parts }: UiMessage, turns: StoredTurn[]): Decision
   });
 }
 
-/** Whether the message waits for the result of a tool that runs in the page. */
-export function waitsForPage(turns: StoredTurn[]): boolean {
-  const calls = [...replayed(turns).openCalls.all.values()];
-  return calls.some(({ hasInput, isOfProvider, approvalId }) => hasInput && !isOfProvider && approvalId === undefined);
+/** The calls that wait for a tool of the page, by their ids in the page. */
+export function callsForPage(turns: StoredTurn[]): string[] {
+  const message = replayed(turns);
+  return [...message.openCalls.all]
+    .filter(([, { hasInput, isOfProvider, approvalId }]) => hasInput && !isOfProvider && approvalId === undefined)
+    .map(([toolCallId]) => message.pageIdOf(toolCallId));
+}
+
+/** Only a stream can set the error of `useChat`, make it run a tool, or make it send the next step by itself. */
+export function needsReplay(exchange: StoredTurn[], { parts }: UiMessage): boolean {
+  const last = exchange.at(-1)!;
+  if (last.closeReason !== "complete") return isFailure(last);
+  if (replayed(exchange).openCalls.all.size > 0) return callsForPage(exchange).length > 0;
+  const lastStep = stepsOf(parts).at(-1)!;
+  return lastStep.some((part) => isTool(part) && !part.providerExecuted);
 }

@@ -3,14 +3,15 @@
 // `useChat` calls its own `stop()` when its component unmounts, so the SDK's abort signal cannot mean that the user
 // wants no answer. It only ends the reading, and the transport has a `stop()` of its own.
 import { answerIdOf, MessageChunks } from "../chat/chunks.js";
-import { isId, outcomeOf } from "../chat/layout.js";
+import { isId } from "../chat/layout.js";
 import { exchangesOf } from "../chat/tool_calls.js";
 import type { UiMessage } from "../chat/ui_messages.js";
-import { type Chunk, joinDeltas, typeOf } from "../chat/values.js";
+import type { Chunk } from "../chat/values.js";
 import { randomId } from "../random_id.js";
-import { Condition, onAbort, sleep } from "../waiting.js";
+import { abortable, Condition, onAbort, sleep } from "../waiting.js";
+import { answerChunks, isEnd, loadAnswer, resumedChunks } from "./answers.js";
 import { contentOf, decisionsIn, replayed } from "./questions.js";
-import { disconnect, Rejection, type RouteCall, type RouteClient } from "./route_client.js";
+import { Rejection, type RouteCall, type RouteClient } from "./route_client.js";
 import type { PageTurn, Tree } from "./tree.js";
 import { type Activity, type ConnectedPage, watch } from "./watch.js";
 
@@ -36,11 +37,13 @@ export class HoldfastChatTransport<SdkChunk, Message = unknown> {
   readonly #route: RouteClient;
   readonly #tree: Tree;
   readonly #changed = new Condition();
-  #streams = 0;
+  readonly #streams = new Set<object>();
   /** Those of the last request, which may have the application's credentials. */
   #headers: HeadersInit | undefined;
   /** The turn of a decision is unknown until the route has responded. */
   #deciding: Promise<unknown> | undefined;
+  /** Ends the writes. They outlast their stream, so that a question survives an unmount right after its click. */
+  #deletion = new AbortController();
   #loadingOlder: Promise<unknown> = Promise.resolve();
 
   constructor(route: RouteClient, tree: Tree) {
@@ -56,6 +59,8 @@ export class HoldfastChatTransport<SdkChunk, Message = unknown> {
 
   /** Deletes the chat. */
   readonly delete = async (): Promise<void> => {
+    this.#deletion.abort();
+    this.#deletion = new AbortController();
     await this.#route.delete({ headers: this.#headers });
     this.#tree.clear();
   };
@@ -74,7 +79,7 @@ export class HoldfastChatTransport<SdkChunk, Message = unknown> {
   /** Shows the turns of other windows, and the deletion of the chat. Returns a function that ends this. */
   readonly connect = (page: ConnectedPage<Message>): (() => void) => {
     const ended = new AbortController();
-    const isIdle = () => this.#streams === 0;
+    const isIdle = () => this.#streams.size === 0;
     const activity: Activity = {
       isIdle,
       untilIdle: async () => {
@@ -91,132 +96,110 @@ export class HoldfastChatTransport<SdkChunk, Message = unknown> {
   };
 
   readonly sendMessages = async (options: SendOptions): Promise<ReadableStream<SdkChunk>> => {
-    const { trigger, messageId, body } = options;
-    const messages = options.messages as readonly UiMessage[];
+    const { trigger, messageId, body, headers, abortSignal } = options;
+    const messages = [...options.messages] as UiMessage[];
+    this.#headers = headers;
+    await abortable(Promise.allSettled([this.#deciding]), abortSignal);
     const named = messages.find(({ id, role }) => id === messageId && role === "assistant");
     const last = (trigger === "submit-message" && named) || messages.at(-1);
-    if (last?.role !== "user") return this.#streamOf(options, (call) => this.#continue(last, body, call));
+    if (last?.role !== "user") {
+      const turns = this.#turnsToContinue(last, messages);
+      return this.#streamOf(options, (call) => this.#continue(last!, turns, body, call));
+    }
 
     // The first message of the page may follow a turn that is not loaded.
     const replaced = this.#tree.turnOf(last);
-    if (replaced && replaced.parent === undefined) {
-      await this.#tree.loadUntil(this.#route, replaced, 2, options.abortSignal);
-    }
+    if (replaced && replaced.parent === undefined) await this.#tree.loadUntil(this.#route, replaced, 2, abortSignal);
     const shown = this.#tree.branch();
-    const turn = this.#questionOf(last, messages, trigger, body);
+    const turn = this.#questionOf(last, messages.slice(0, -1), trigger, body);
     this.#tree.extend(turn);
     const kept = this.#tree.branch();
     // The question would wait for answers that the user no longer reads.
-    const unwanted = shown.filter((other) => other !== turn && (other.isAborted || !kept.includes(other)));
+    const unwanted = shown.filter((other) => other !== turn && (other.reader?.aborted || !kept.includes(other)));
     return this.#streamOf(options, (call) => this.#ask(turn, unwanted, call));
   };
 
   readonly reconnectToStream = async (options: RequestOptions): Promise<ReadableStream<SdkChunk> | null> => {
-    const isWanted = ({ closeReason, needsReplay }: PageTurn) => !closeReason || needsReplay;
+    const isWanted = (turn: PageTurn) => !turn.closeReason || turn === this.#tree.toReplay;
     const exchanges = exchangesOf(this.#tree.branch()).filter((exchange) => exchange.some(isWanted));
-    return exchanges.length > 0 ? this.#streamOf(options, (call) => this.#resume(exchanges, call)) : null;
+    if (exchanges.length === 0) return null;
+    this.#headers = options.headers ?? this.#headers;
+    return this.#streamOf({ ...options, headers: this.#headers }, (call) => this.#resume(exchanges, call));
   };
 
-  #questionOf(message: UiMessage, messages: readonly UiMessage[], trigger: string, body: unknown): PageTurn {
+  #questionOf(message: UiMessage, earlier: UiMessage[], trigger: string, body: unknown): PageTurn {
     const tree = this.#tree;
-    const content = contentOf(message, body);
-    // The application may have added messages of its own.
-    const earlier = messages.slice(0, -1).findLast((other) => tree.turnOf(other));
+    const previous = tree.lastTurnOf(earlier);
+    const answer = previous && earlier.findLast((other) => other.role !== "user" && tree.turnOf(other) === previous);
+    const unsent = answer ? decisionsIn(answer, exchangesOf(tree.branch(previous)).at(-1) ?? []) : [];
+    const content = contentOf(message, body, unsent);
     const known = tree.turnOf(message);
-    const parent = earlier ? tree.turnOf(earlier)!.id : known && (known.parent ?? tree.parentOf(known)?.id);
+    const parent = previous?.id ?? (known && (known.parent ?? tree.parentOf(known)?.id));
     const isSame =
       known && JSON.stringify([known.prompt, known.input]) === JSON.stringify([content.prompt, content.input]);
     // For a question that may not have arrived, `regenerate()` is the usual retry.
-    if (isSame && (known.isUnsent || (trigger === "submit-message" && !known.closeReason))) return known;
+    const isRetry = isSame && (known.isUnsent || (trigger === "submit-message" && !known.closeReason));
+    if (isRetry && !known.isStopped) return known;
     const id = isId(message.id) && !known ? message.id : randomId();
     return tree.add({ id, ...content, parent: parent ?? null, values: [], isUnsent: true }, message.id);
   }
 
-  async *#ask(turn: PageTurn, unwanted: PageTurn[], call: RouteCall): AsyncGenerator<Chunk, void> {
-    await this.#stop(unwanted);
-    await this.#send(turn, call);
-    yield { type: "start", messageId: answerIdOf(turn.id) };
-    yield* this.#answer(turn, new MessageChunks("page"), true, call);
-  }
-
-  async *#continue(message: UiMessage | undefined, body: unknown, call: RouteCall): AsyncGenerator<Chunk, void> {
+  /** Those of the message that the page has. */
+  #turnsToContinue(message: UiMessage | undefined, messages: UiMessage[]): PageTurn[] {
     const tree = this.#tree;
     const last = message && tree.turnOf(message);
     if (!last) throw new Error("the last message is neither the user's nor an answer of this chat");
+    // The model of the later turns was told that the call has no result, and would never learn of its effect.
+    if (tree.lastTurnOf(messages) !== last) throw new Error("A later message has replaced this request.");
+    // Another window may have continued the message, or the stream of this one has failed at once.
     const exchange = exchangesOf(tree.branch(last)).at(-1)!;
-    // Another window may have continued the message, and this one has yet to show that.
-    const unseen = exchange.findIndex(({ closeReason }, index) => index > 0 && !closeReason);
-    const turns = unseen < 0 ? exchange : exchange.slice(0, unseen);
+    const isShown = (turn: PageTurn) => tree.branch().includes(turn) && (turn.closeReason || turn.hasOutput);
+    return exchange.slice(0, Math.max(0, exchange.findLastIndex(isShown)) + 1);
+  }
+
+  async *#ask(turn: PageTurn, unwanted: PageTurn[], call: RouteCall): AsyncGenerator<Chunk, void> {
+    turn.reader = call.signal;
+    const write = this.#writeOf(call);
+    const stored = this.#stop(unwanted).then(() => this.#send(turn, write));
+    await abortable(stored, call.signal);
+    yield { type: "start", messageId: answerIdOf(turn.id) };
+    yield* answerChunks(this.#route, turn, new MessageChunks("page"), call);
+  }
+
+  async *#continue(message: UiMessage, turns: PageTurn[], body: unknown, call: RouteCall): AsyncGenerator<Chunk, void> {
+    const last = turns.at(-1)!;
+    if (last.reader?.aborted) await this.#stop([last]);
+    // The page may have lost its stream just before the ending, and still show the calls.
+    if (!last.closeReason) await loadAnswer(this.#route, last, call);
     const deciding = this.#route
-      .decide(turns.at(-1)!.id, decisionsIn(message, turns), body === undefined ? undefined : { body }, call)
+      .decide(last.id, decisionsIn(message, turns), body === undefined ? undefined : { body }, this.#writeOf(call))
       .then((question) => {
-        const turn = tree.add({ ...question, values: [] });
-        tree.extend(turn);
+        const turn = this.#tree.add({ ...question, values: [] });
+        turn.reader = call.signal;
+        this.#tree.extend(turn);
         return turn;
       });
     this.#deciding = deciding;
-    const turn = await deciding;
+    const turn = await abortable(deciding, call.signal);
     yield { type: "start", messageId: message.id };
-    yield* this.#answer(turn, replayed(turns), true, call);
+    yield* answerChunks(this.#route, turn, replayed(turns), call);
   }
 
   async *#resume(exchanges: PageTurn[][], call: RouteCall): AsyncGenerator<Chunk, void> {
+    for (const turn of exchanges.flat()) turn.reader = call.signal;
     for (const exchange of exchanges) {
-      const question = exchange[0]!;
-      const last = exchange.at(-1)!;
-      await this.#send(question, call);
-      yield { type: "start", messageId: answerIdOf(question.id) };
-      const message = new MessageChunks("page");
-      for (const turn of exchange) {
-        const isLast = turn === last;
-        const reportsError = isLast && exchange === exchanges.at(-1) && turn === this.#tree.tip;
-        for await (const chunk of this.#answer(turn, message, reportsError, call)) {
-          yield isLast ? chunk : withoutCallback(chunk);
-        }
+      await abortable(this.#send(exchange[0]!, this.#writeOf(call)), call.signal);
+      for await (const chunk of resumedChunks(this.#route, exchange, call)) {
+        const isLatest = exchange.at(-1) === this.#tree.tip;
+        if (isLatest && isEnd(chunk)) this.#tree.toReplay = undefined;
+        // The SDK stops reading at an error. The ending part of an earlier answer has its message.
+        if (isLatest || chunk.type !== "error") yield chunk;
       }
     }
   }
 
-  async *#answer(
-    turn: PageTurn,
-    message: MessageChunks,
-    reportsError: boolean,
-    call: RouteCall,
-  ): AsyncGenerator<Chunk, void> {
-    turn.isAborted = false;
-    const unlink = onAbort(call.signal, () => {
-      turn.isAborted = true;
-    });
-    try {
-      yield* message.begin(turn.decisions);
-      let attempt: unknown[] = [];
-      for await (const event of turn.closeReason ? [{ ...turn }] : this.#route.updates(turn.id, call)) {
-        const { values = [], closeReason } = event;
-        if ("discard" in event && event.discard) {
-          const retraction = message.discard();
-          // Only a resumption can clear the message.
-          if (!retraction && values.some((value) => typeOf(value) !== "error")) {
-            throw disconnect("the answer was replaced");
-          }
-          attempt = [];
-          yield* retraction ?? [];
-        }
-        message.isFinal ||= closeReason !== undefined;
-        for (const value of values) {
-          attempt.push(value);
-          yield* message.convert(value);
-        }
-        if (!closeReason) continue;
-        const outcome = outcomeOf({ ...event, closeReason });
-        const { chunks, error } = message.end(outcome);
-        yield* chunks;
-        Object.assign(turn, outcome, { values: joinDeltas(attempt), needsReplay: false });
-        // The SDK stops reading at an error. The ending part of an earlier answer has its message.
-        if (error && reportsError) yield error;
-      }
-    } finally {
-      unlink();
-    }
+  #writeOf({ headers }: RouteCall): RouteCall {
+    return { headers, signal: this.#deletion.signal };
   }
 
   /** An earlier question may have failed, or another stream may be repeating it. This one must not overtake it. */
@@ -235,47 +218,43 @@ export class HoldfastChatTransport<SdkChunk, Message = unknown> {
   }
 
   async #stop(turns: PageTurn[]): Promise<void> {
+    const open = turns.filter(({ closeReason }) => !closeReason);
+    for (const turn of open) turn.isStopped = true;
     // The last first, so that a queued answer does not begin when the one before it ends.
-    for (const turn of turns.toReversed()) {
-      if (!turn.closeReason) await this.#route.stop(turn.id, { headers: this.#headers });
-      turn.isAborted = false;
+    for (const turn of open.toReversed()) {
+      await this.#route.stop(turn.id, { headers: this.#headers });
+      turn.reader = undefined;
     }
   }
 
   #streamOf(options: RequestOptions, open: (call: RouteCall) => AsyncGenerator<Chunk, void>): ReadableStream<SdkChunk> {
-    const { abortSignal, headers = this.#headers } = options;
-    this.#headers = headers;
-    const ended = new AbortController();
-    const chunks = open({ headers, signal: ended.signal });
-    this.#streams++;
-    onAbort(ended.signal, () => {
-      this.#streams--;
+    const abandoned = new AbortController();
+    const chunks = open({ headers: options.headers, signal: abandoned.signal });
+    const end = () => {
+      this.#streams.delete(chunks);
       this.#changed.notify();
-    });
-    onAbort(abortSignal, (reason) => ended.abort(reason));
+    };
+    this.#streams.add(chunks);
+    onAbort(abandoned.signal, end);
+    onAbort(options.abortSignal, (reason) => abandoned.abort(reason));
     return new ReadableStream<SdkChunk>(
       {
         async pull(controller) {
           const { done, value } = await chunks.next().catch((error: unknown) => {
-            ended.abort();
+            end();
             throw error;
           });
           if (!done) return controller.enqueue(value as SdkChunk);
-          ended.abort();
+          end();
           controller.close();
         },
         async cancel() {
           // `return` waits for a pending `next`, which the abort ends.
-          ended.abort();
+          abandoned.abort();
           await chunks.return();
         },
       },
       { highWaterMark: 0 },
     );
   }
-}
-
-/** A call that a decision has settled must not reach `onToolCall` again. Its next chunk replaces the error. */
-function withoutCallback(chunk: Chunk): Chunk {
-  return chunk.type === "tool-input-available" ? { ...chunk, type: "tool-input-error" } : chunk;
 }

@@ -9,18 +9,24 @@ import type { RouteClient } from "./route_client.js";
 export interface PageTurn extends StoredTurn {
   /** The page has asked it, and does not know that the question has arrived. */
   isUnsent?: boolean;
-  /** It has ended, but has an effect on `useChat` that only a stream can have. */
-  needsReplay?: boolean;
-  /** `useChat` has stopped reading it. */
-  isAborted?: boolean;
+  /** Aborts if `useChat` gives up the last stream that has read it. */
+  reader?: AbortSignal;
+  /** The page has some of its answer. */
+  hasOutput?: boolean;
+  /** The page has asked to stop it, though maybe too late. */
+  isStopped?: boolean;
 }
+
+const BEGINNING = "-1";
 
 export class Tree {
   /** The last turn of the branch. */
   tip: PageTurn | undefined;
+  /** It has ended, but has an effect on `useChat` that only a stream can have. */
+  toReplay: PageTurn | undefined;
   /** For the requests for older and newer turns. */
   before: string | undefined;
-  after = "-1";
+  after = BEGINNING;
   /** The latest turn is one of another window, or the chat was deleted. */
   hasNews = false;
   /** The first turn that the page has got as a message. */
@@ -49,7 +55,7 @@ export class Tree {
     if (deleted) this.clear();
     // A later question of this page overrides the branch of another window.
     const last = turns.at(-1);
-    this.hasNews = last ? !this.#turns.has(last.id) : this.hasNews || Boolean(deleted);
+    if (last) this.hasNews = !this.#turns.has(last.id);
     this.#listed.push(...turns.map((turn) => this.add(turn)));
     this.after = after;
   }
@@ -71,8 +77,9 @@ export class Tree {
   async loadOlderMessages(route: RouteClient): Promise<UiMessage[]> {
     if (this.#unshown().length === 0) await this.loadUntil(route, this.tip, this.branch().length + 1);
     const older = this.#unshown();
-    this.#first = older[0] ?? this.#first;
-    return this.messagesOf(older);
+    const next = this.#first;
+    this.#first = older[0] ?? next;
+    return this.messagesOf(older, next);
   }
 
   #unshown(): PageTurn[] {
@@ -102,12 +109,12 @@ export class Tree {
   }
 
   clear(): void {
-    this.tip = undefined;
+    this.show(undefined);
+    this.hasNews = true;
     this.before = undefined;
-    this.#first = undefined;
+    this.after = BEGINNING;
     this.#listed = [];
     this.#turns.clear();
-    this.#byMessageId.clear();
   }
 
   parentOf(turn: PageTurn): PageTurn | undefined {
@@ -135,11 +142,25 @@ export class Tree {
     return last;
   }
 
-  /** The messages of these turns. */
-  async messagesOf(branch: PageTurn[]): Promise<UiMessage[]> {
+  /** The turn that a question after these messages follows. The application may have added messages of its own. */
+  lastTurnOf(messages: readonly UiMessage[]): PageTurn | undefined {
+    const lastOf = (candidates: readonly UiMessage[]) => {
+      const message = candidates.findLast((each) => this.turnOf(each));
+      return message && this.turnOf(message);
+    };
+    const last = lastOf(messages);
+    const question = lastOf(messages.filter(({ role }) => role === "user"));
+    // An answer that begins late is shown after the next question.
+    return question && !this.branch(last).includes(question) ? question : last;
+  }
+
+  /** The messages of these turns. `next` is the question that follows them. */
+  async messagesOf(branch: PageTurn[], next?: PageTurn): Promise<UiMessage[]> {
     const messages: UiMessage[] = [];
-    for (const exchange of exchangesOf(branch)) {
-      messages.push(messageOfQuestion(exchange[0]), await messageOfAnswer(exchange, "page", this.#build));
+    const exchanges = exchangesOf(branch);
+    for (const [index, exchange] of exchanges.entries()) {
+      const answer = await messageOfAnswer(exchange, exchanges[index + 1]?.[0] ?? next, "page", this.#build);
+      messages.push(messageOfQuestion(exchange[0]), answer);
     }
     return messages;
   }
@@ -147,6 +168,7 @@ export class Tree {
   /** The page asks this question, which may replace any of its messages. */
   extend(turn: PageTurn): void {
     this.tip = turn;
+    this.toReplay = undefined;
     this.hasNews = false;
     if (!this.branch().includes(this.#first!)) this.#first = turn;
   }
@@ -154,6 +176,7 @@ export class Tree {
   /** The page replaces its messages with those of the branch of this turn. */
   show(tip: PageTurn | undefined): void {
     this.tip = tip;
+    this.toReplay = undefined;
     this.hasNews = false;
     this.#first = exchangesOf(this.branch())[0]?.[0];
     this.#byMessageId.clear();

@@ -1,4 +1,5 @@
 // Shows a page the turns of other windows, and the deletion of its chat. No chunk of a stream can do that.
+import { isFailure } from "../chat/chunks.js";
 import { onResume } from "../runtime.js";
 import { abortable, backoffMs, onAbort, sleep } from "../waiting.js";
 import { Rejection, type RouteClient } from "./route_client.js";
@@ -68,7 +69,9 @@ async function showLatest<Message>(
   if (signal.aborted || !activity.isIdle() || tree.tip !== tip || tree.latest !== latest) return;
   tree.show(latest);
   page.setMessages(messages as Message[]);
-  if (branch.some(({ closeReason }) => !closeReason)) await abortable(Promise.resolve(page.resumeStream()), signal);
+  if (latest && isFailure(latest)) tree.toReplay = latest;
+  // Without an open answer, this clears the error of the earlier one.
+  await abortable(Promise.resolve(page.resumeStream()), signal);
 }
 
 function untilVisible(signal: AbortSignal): Promise<void> {
