@@ -16,8 +16,7 @@ from declared_reasons import declared_reasons
 from holdfast_server import start_server
 from provider import ERROR, REJECTIONS, WORDS, Behaviour, Provider
 
-from holdfast import AsyncHoldfast, Job, _finish_reasons
-from holdfast._provider_streams import text_of_provider
+from holdfast import AsyncHoldfast, Job, _finish_reasons, _provider_streams
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 GUIDE = Path(os.environ["DOCS"], "guides/responses.md").read_text()
@@ -223,7 +222,8 @@ def test_json_stream_has_the_events_of_the_provider(sdk, url, monkeypatch):
     has_own_reason = Behaviour.COMPATIBLE_SERVER in behaviours_of(sdk)
     provider = Provider(Behaviour.COMPATIBLE_SERVER if has_own_reason else Behaviour.SUCCESS)
     ending, events = respond_to(sdk, provider, url, monkeypatch, content_type="application/json")
-    assert (ending.close_reason, "".join(map(text_of_provider, events))) == ("complete", ANSWER)
+    text = "".join(map(_provider_streams.text_of_provider, events))
+    assert (ending.close_reason, text) == ("complete", ANSWER)
     assert not any("snapshot" in event for event in events)
 
 

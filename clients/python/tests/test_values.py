@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from support import stored
 
-from holdfast import InvalidRequest, NotFound, OutcomeUnknown
+from holdfast import HoldfastError, InvalidRequest, NotFound, OutcomeUnknown
 from holdfast._writes import producer_of
 
 TABLE = json.loads(
@@ -23,7 +23,8 @@ def post(client, stream, text):
 def test_shared_chunks(client, name, row):
     try:
         outcome = client.respond(name, row["chunks"], content_type=row["contentType"]).close_reason
-    except InvalidRequest:
+    except HoldfastError as error:
+        assert error.code in ("invalid_argument", "source_failed")
         outcome = "failed"
     values, expected = stored(client, name), row["stored"]
     assert (values if isinstance(expected, list) else expected[:0].join(values)) == expected

@@ -81,7 +81,9 @@ def test_generator_is_rejected_as_a_handler(client, name):
 
 
 def test_backlogs_take_turns_and_closes_are_delivered(client, url, name):
-    subscription = subscribe(client, name, {"a": range(5), "b": range(5), "c": []}, concurrency=2, wake_on_close=True)
+    subscription = subscribe(client, name, {"a": range(5), "b": range(5)}, concurrency=2, wake_on_close=True)
+    client.stream(f"{name}/c").create()
+    client.stream(f"{name}/c").close()
     compact(url, f"{name}/b", 2, [])
     until(lambda: subscription.status()["pending_streams"] == 3)
     seen = []

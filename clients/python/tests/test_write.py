@@ -4,13 +4,23 @@ import random
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import httpx
 import pytest
 from holdfast_server import start_server
 from support import stored, until
 
-from holdfast import AsyncHoldfast, Conflict, Holdfast, InvalidRequest, NotFound, OutcomeUnknown, StreamClosed
+from holdfast import (
+    AsyncHoldfast,
+    Conflict,
+    Holdfast,
+    HoldfastError,
+    InvalidRequest,
+    NotFound,
+    OutcomeUnknown,
+    StreamClosed,
+)
 from holdfast._runtime import io_loop
 
 VALUES = [[1, 2], [], None, "", "a\u2028b\x85\n", {"é": '🙂 "\\'}, 1e300, 2**70]
@@ -263,7 +273,10 @@ def test_a_response_need_not_begin_at_zero(client, proxied, proxy, name, start, 
         "start offset": ({"Stream-Start-Offset": offset.partition("~")[0]}, "", [lose]),
     }[start]
     proxy.script(*faults, when=lambda request: request.command == "PUT")
-    assert proxied.respond(f"{name}/next", chunks, headers=headers).close_reason == "complete"
+    # Inherited data is not output.
+    with nullcontext() if chunks else pytest.raises(HoldfastError, match="without any output"):
+        proxied.respond(f"{name}/next", chunks, headers=headers)
+    assert client.stream(f"{name}/next").info().close_reason == ("complete" if chunks else "failed")
     assert httpx.get(f"{proxy.target}/v1/stream/{name}/next").text == inherited + "".join(chunks)
 
 
