@@ -5,54 +5,29 @@ import json
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing, closing, contextmanager
+from contextlib import aclosing, closing
 
 import httpx
 import pytest
-from support import Proxy, compact, eventually, until
+from chat_support import (
+    JSON,
+    TWO_TURNS,
+    answering,
+    answers_of,
+    asked,
+    asked_by_0_6,
+    buffer_of,
+    echo,
+    ended,
+    scratch_of,
+    until_ending,
+)
+from support import Proxy, compact, eventually, stored, until
 
-from holdfast import Conflict, FailResponse, InvalidRequest, InvalidWebhook, NotFound, Park, RetryLater
+from holdfast import Conflict, FailResponse, InvalidRequest, InvalidWebhook, Park, RetryLater
 
 if sys.version_info < (3, 11):
     from exceptiongroup import ExceptionGroup
-
-TWO_TURNS = [("a", "u:a", "complete"), ("b", "u:a a:u:a u:b", "complete")]
-
-
-def echo(messages):
-    return [" ".join(f"{message['role'][0]}:{message['content']}" for message in messages)]
-
-
-def ended(chat):
-    until(lambda: all(turn.close_reason for turn in chat.read()))
-    return [(turn.id, turn.text, turn.close_reason) for turn in chat.read()]
-
-
-def asked(client, name, *ids):
-    chat = client.chat(name)
-    for id in ids:
-        chat.ask(id, id)
-    return chat
-
-
-def until_ending(events, id):
-    for event in events:
-        yield event
-        if event.get("answer", {}).get("id") == id and "closeReason" in event["answer"]:
-            return
-
-
-@contextmanager
-def answering(client, pattern, generate, **options):
-    stop = threading.Event()
-    with ThreadPoolExecutor() as threads:
-        worker = threads.submit(client.answer, pattern, generate, stop=stop, **options)
-        try:
-            yield
-        finally:
-            stop.set()
-            worker.result()
-
 
 def test_each_question_is_answered_once_with_the_usable_turns_before_it(client, name, caplog):
     def generate(messages, question):
@@ -65,29 +40,33 @@ def test_each_question_is_answered_once_with_the_usable_turns_before_it(client, 
         client.stream(chat.name).append(value)
     chat.ask("c", "c")
     chat.stop("stopped")
-    with answering(client, f"{name}/*/*", generate, turns=4):
+    stopped = "u:stopped a:[The user stopped this answer.]"
+    with answering(client, f"{name}/*/*", generate, turns=3):
         assert ended(chat) == [
             ("a", "u:a", "complete"),
             ("unpaid", f"no credit in {chat.name}", "failed"),
             ("stopped", "", "cancelled"),
-            ("b", "u:a a:u:a u:b", "complete"),
-            ("c", "u:b a:u:a a:u:a u:b u:c", "complete"),
+            ("b", f"u:a a:u:a {stopped} u:b", "complete"),
+            ("c", f"{stopped} u:b a:u:a a:u:a {stopped} u:b u:c", "complete"),
         ]
+        until(lambda: not scratch_of(client, chat))
+    assert [turn.id for turn in chat.read() if turn.rejected] == ["unpaid"]
     assert caplog.text.count("not a question") == 2
     assert chat.stop("c").close_reason == "complete"
 
 
-def test_turns_whose_answers_have_unusable_names_fail_and_the_chat_continues(client, url, name, caplog):
+@pytest.mark.parametrize("ask", [asked, asked_by_0_6])
+def test_turns_whose_answers_have_unusable_names_fail_and_the_chat_continues(client, url, name, caplog, ask):
     unusable = ["gone", "foreign", "claimed"]
-    chat = asked(client, f"{name}/1", *unusable, "stopped", "next")
+    chat = ask(client, f"{name}/1", *unusable, "stopped", "next")
 
     def send(method, id, headers=None, **body):
-        response = httpx.request(method, f"{url}/v1/stream/{chat.answer_stream(id)}", headers=headers, **body)
+        response = httpx.request(method, f"{url}/v1/stream/{buffer_of(client, chat, id)}", headers=headers, **body)
         response.raise_for_status()
 
     for id in ("gone", "stopped"):
         send("PUT", id, json=["old"])
-        client.fork(chat.answer_stream(id), f"{name}-forks/{id}")
+        client.fork(buffer_of(client, chat, id), f"{name}-forks/{id}")
         send("DELETE", id)
     send("PUT", "foreign", json=["kept"])
     send("PUT", "claimed", {"content-type": "text/plain"})
@@ -97,23 +76,24 @@ def test_turns_whose_answers_have_unusable_names_fail_and_the_chat_continues(cli
     with closing(chat.follow()) as events:
         # The turns are loaded now, so their endings arrive live.
         assert next(events)["question"]["id"] == "gone"
-        with answering(client, f"{name}/*", echo, max_attempts=2):
+        with answering(client, f"{name}/*", echo, max_attempts=2, turns=0):
             assert ended(chat) == expected
         endings = filter(None, (event.get("answer", {}).get("closeReason") for event in events))
         assert [next(endings) for _ in expected] == [turn[2] for turn in expected]
     assert "not retried: stream_gone" in caplog.text and "not retried: stream_exists" in caplog.text
-    assert [message.value for message in client.read(chat.answer_stream("foreign"))] == ["kept"]
-    send("POST", "foreign", {"stream-closed": "true"})
+    if ask is asked_by_0_6:
+        assert stored(client, buffer_of(client, chat, "foreign")) == ["kept"]
+        send("POST", "foreign", {"stream-closed": "true"})
     assert ended(chat) == expected
 
 
-def test_a_fork_with_closed_answers_continues(client, name):
-    source, target = asked(client, f"{name}/1", "a", "omitted"), client.chat(f"{name}/2")
+def test_a_fork_of_the_streams_of_0_6_continues(client, name):
+    source, target = asked_by_0_6(client, f"{name}/1", "a", "omitted"), client.chat(f"{name}/2")
     with answering(client, f"{name}/*", echo), closing(target.follow()) as events:
         ended(source)
         turn = source.read()[0]
         headers = {"Stream-Closed": "true", "Stream-Close-Reason": turn.close_reason}
-        client.fork(source.answer_stream("a"), target.answer_stream("a"), headers=headers)
+        client.fork(buffer_of(client, source, "a"), f"{answers_of(target)}a", headers=headers)
         client.fork(source.name, target.name, offset=turn.next)
         target.ask("b", "b")
         list(until_ending(events, "b"))
@@ -122,8 +102,8 @@ def test_a_fork_with_closed_answers_continues(client, name):
 
 @pytest.mark.parametrize("cause", ["retention", "snapshot", "emptied"])
 def test_no_trimmed_answer_is_taken_for_a_whole_one(client, url, name, cause):
-    chat = asked(client, f"{name}/1", "a", "b")
-    answer = client.stream(chat.answer_stream("a"))
+    chat = asked_by_0_6(client, f"{name}/1", "a", "b")
+    answer = client.stream(buffer_of(client, chat, "a"))
     answer.create(headers={"stream-retention-bytes": "8"} if cause == "retention" else None)
     early, late = chat.follow(), chat.follow()
     next(early)
@@ -141,25 +121,24 @@ def test_no_trimmed_answer_is_taken_for_a_whole_one(client, url, name, cause):
             updates = [event["answer"] for event in until_ending(events, "a") if "answer" in event]
         assert ({update["text"] for update in updates}, updates[-1]["closeReason"]) == ({""}, "failed")
     with answering(client, f"{name}/*", echo):
-        assert ended(chat) == [("a", "", "failed"), ("b", "u:b", "complete")]
+        assert ended(chat) == [("a", "", "failed"), ("b", "u:a a:[There was no answer.] u:b", "complete")]
 
 
 @pytest.mark.parametrize("state", ["queued", "running", "ended"])
 async def test_the_deletion_of_a_chat_is_reported_and_its_successor_is_followed(client, aclient, name, state):
     chat = asked(client, f"{name}/1", "a")
-    answer = client.stream(chat.answer_stream("a"))
+    answer = client.stream(buffer_of(client, chat, "a"))
     if state != "queued":
         answer.create()
     if state == "ended":
-        answer.close()
+        chat.stop("a")
     [turn] = chat.read()
     blocking, asynchronous = chat.follow(), aclient.chat(chat.name).follow()
     assert next(blocking) == await anext(asynchronous)
-    client.stream(chat.name).delete()
-    if state != "queued":
-        answer.delete()
+    chat.delete()
+    assert scratch_of(client, chat) == []
     chat.ask("b", "b")
-    client.respond(chat.answer_stream("b"), ["new"])
+    chat.stop("b")
     expected = [{"deleted": True}, {"question": {"id": "b", "prompt": "b"}}]
     for events in (blocking, chat.follow(after=turn.next)):
         with closing(events):
@@ -171,7 +150,7 @@ async def test_the_deletion_of_a_chat_is_reported_and_its_successor_is_followed(
 
 async def test_a_trimmed_question_fails_if_it_is_queued_but_not_if_it_is_running(client, aclient, url, name):
     chat = asked(client, f"{name}/1", "running", "queued")
-    answer = client.stream(chat.answer_stream("running"))
+    answer = client.stream(buffer_of(client, chat, "running"))
     answer.create()
     blocking, asynchronous = chat.follow(), aclient.chat(chat.name).follow()
     assert next(blocking) == await anext(asynchronous)
@@ -226,8 +205,7 @@ def test_the_queued_questions_of_a_deleted_chat_are_not_answered(client, name):
     with answering(client, f"{name}/*", generate, turns=0, concurrency=1):
         until(lambda: "d" in called)
     assert set(called) == {"a", "d"}
-    with pytest.raises(NotFound):
-        client.read(chat.answer_stream("b"))
+    assert scratch_of(client, chat) == []
 
 
 def test_park_fails_the_turn_and_the_chat_continues(client, name, caplog):
@@ -237,7 +215,7 @@ def test_park_fails_the_turn_and_the_chat_continues(client, name, caplog):
         yield from echo(messages)
 
     chat = asked(client, f"{name}/1", "a", "b")
-    with answering(client, f"{name}/*", generate):
+    with answering(client, f"{name}/*", generate, turns=0):
         assert ended(chat) == [("a", "", "failed"), ("b", "u:b", "complete")]
     assert "not retried: no credit" in caplog.text and "parked" not in caplog.text
 
@@ -295,7 +273,7 @@ def test_the_blocking_api_runs_all_answers_on_one_event_loop(client, name):
         return echo(messages)
 
     with answering(client, f"{name}/*", generate, max_attempts=1):
-        assert ended(asked(client, f"{name}/1", "exit", "a", "b")) == [("exit", "", "failed"), *TWO_TURNS]
+        assert ended(asked(client, f"{name}/1", "a", "b", "exit")) == [*TWO_TURNS, ("exit", "", "failed")]
     assert len(loops) == 1
 
 
@@ -377,10 +355,10 @@ async def test_a_turn_is_followed_through_its_attempts_and_resumed(client, aclie
         assert next(resumed) == {}
 
 
-def test_50_turns_take_a_few_requests(client, proxy, proxied, name):
+def test_50_turns_of_0_6_take_a_few_requests(client, proxy, proxied, name):
     ids = [str(number) for number in range(52)]
     chat = proxied.chat(f"{name}/1")
-    client.respond(chat.name, [{"id": id, "prompt": id} for id in ids], content_type="application/json")
+    client.respond(chat.name, [{"id": id, "prompt": id} for id in ids], content_type=JSON)
     with ThreadPoolExecutor(16) as threads:
         list(threads.map(lambda id: client.respond(f"{name}-answers/1/{id}", [f"{id}\n\u2028"]), ids))
     expected = [f"{id}\n\u2028" for id in ids[2:]]
@@ -391,7 +369,7 @@ def test_50_turns_take_a_few_requests(client, proxy, proxied, name):
 
 
 def test_two_attempts_of_an_answer_that_takes_several_requests_are_not_mixed(client, proxy, proxied, name):
-    stream = asked(client, f"{name}/1", "a").answer_stream("a")
+    stream = buffer_of(client, asked(client, f"{name}/1", "a"), "a")
     client.respond(stream, ["1" * (3 << 20)])
 
     def replace(request):
@@ -409,7 +387,7 @@ def test_the_model_gets_the_text_of_json_answers(client, name):
         return [{"type": "data-note", "data": 1}, {"type": "text-delta", "id": "0", "delta": text}]
 
     chat = asked(client, f"{name}/1", "a", "b")
-    with answering(client, f"{name}/*", lambda messages: parts(*echo(messages)), content_type="application/json"):
+    with answering(client, f"{name}/*", lambda messages: parts(*echo(messages)), content_type=JSON):
         assert ended(chat) == TWO_TURNS
     assert [turn.parts for turn in chat.read(last=1)] == [parts("u:a a:u:a u:b")]
 
@@ -428,7 +406,7 @@ def test_retracted_steps_are_omitted_and_the_deltas_of_full_stream_are_read(clie
 
     chat = asked(client, f"{name}/1", "a", "b")
     text = ""
-    with answering(client, f"{name}/*", generate, content_type="application/json"), closing(chat.follow()) as events:
+    with answering(client, f"{name}/*", generate, content_type=JSON), closing(chat.follow()) as events:
         for answer in (event["answer"] for event in events if "answer" in event):
             text = ("" if answer["discard"] else text) + answer["text"]
             if text.endswith("wrong"):
@@ -441,11 +419,11 @@ def test_retracted_steps_are_omitted_and_the_deltas_of_full_stream_are_read(clie
 
 def test_a_question_is_rejected_or_skipped_if_the_name_of_its_answer_would_be_too_long(client, name):
     chat = client.chat(f"{name}/{'é' * 450}")
-    longest = "i" * (1017 - len(chat.answer_stream("i").encode()) + 1)
+    longest = "i" * (1017 - len(f"{answers_of(chat)}.".encode()) - 24)
     chat.ask(longest, "a")
     with pytest.raises(InvalidRequest, match="would exceed 1017 bytes"):
         chat.ask(f"{longest}i", "b")
-    client.stream(chat.name).append({"id": f"{longest}i", "prompt": "b"})
+    client.stream(chat.name).append({"id": f"{longest}i", "prompt": "b", "token": "0" * 24})
     chat.ask("c", "c")
     with answering(client, f"{name}/*", echo):
         assert ended(chat) == [(longest, "u:a", "complete"), ("c", "u:a a:u:a u:c", "complete")]
@@ -460,7 +438,7 @@ def test_a_stop_ends_a_delay_that_the_response_does_not_record(client, name):
     # The name does not fit into the claim.
     chat = asked(client, f"{name}/{'x' * 200}", "a", "b")
     client.subscription(name).create(pattern=f"{name}/*", wake_stream=f"wake/{name}", start="earliest")
-    with answering(client, f"{name}/*", generate):
+    with answering(client, f"{name}/*", generate, turns=0):
         until(lambda: client.subscription(name).status()["deferred_streams"])
         chat.stop("a")
         assert ended(chat) == [("a", "", "cancelled"), ("b", "u:b", "complete")]
@@ -512,8 +490,21 @@ def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
             chat.ask(id, "")
         with pytest.raises(InvalidRequest, match="the id of a question"):
             chat.stop(id)
-    with pytest.raises(InvalidRequest, match="prompt must be"):
-        chat.ask("a", {})
+    with pytest.raises(InvalidRequest, match="cannot be encoded"):
+        chat.ask("a", {1, 2}, parent="b")
+    with pytest.raises(InvalidRequest, match="parent must be"):
+        chat.ask("a", "", parent="")
+    repeated = [{"toolCallId": "1", "approved": True}] * 2
+    for decisions in (None, [{"toolCallId": "1"}], [{"toolCallId": "1", "approved": 1}], repeated):
+        with pytest.raises(InvalidRequest, match="each decision"):
+            chat.decide("a", decisions)
+    for title in (" ", None, "x" * 1001):
+        with pytest.raises(InvalidRequest, match="title must be"):
+            chat.rename(title)
+    with pytest.raises(InvalidRequest, match="last must be"):
+        chat.read(last=-1)
+    with pytest.raises(InvalidRequest, match="name of a bucket"):
+        proxied.chats("bad/")
     for pattern in ("bad", "*/*", "bad/../*"):
         with pytest.raises(InvalidRequest, match="name"):
             proxied.answer(pattern, echo)
@@ -525,7 +516,7 @@ def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
         with pytest.raises(InvalidRequest, match="generate must"):
             proxied.answer("bad/*", generate)
     invalid = {"turns": -1, "max_attempts": 0, "timeout": 0, "webhook": None, "unknown": 1}
-    wrong_types = {"max_attempts": 2.5, "concurrency": None, "timeout": "5", "content_type": None}
+    wrong_types = {"max_attempts": 2.5, "concurrency": None, "timeout": "5", "content_type": None, "retry_after_tools": 1}
     not_text = [("content_type", "json"), ("content_type", "application/x-ndjson")]
     for option, value in [*invalid.items(), *wrong_types.items(), *not_text]:
         with pytest.raises(InvalidRequest, match=option):
