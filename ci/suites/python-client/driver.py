@@ -33,6 +33,12 @@ def describe(error: BaseException) -> dict[str, object]:
     return {"code": getattr(error, "code", None), "message": repr(error)}
 
 
+class ProviderError(Exception):
+    def __init__(self, status_code: int) -> None:
+        super().__init__("the provider has rejected the request")
+        self.status_code = status_code
+
+
 async def invoke(method: Callable[..., Any], *args: object, **options: object) -> Any:
     return await (asyncio.to_thread(method, *args, **options) if IS_BLOCKING else method(*args, **options))
 
@@ -250,15 +256,41 @@ class Command:
         return self.client.chat(self.fields["stream"], subscription=self.fields.get("subscription"))
 
     async def answer(self, fields: dict[str, Any]) -> None:
-        def blocking(messages: object, question: QuestionContext) -> Iterator[str]:
-            number = self.send("generate", {"question": question.id, "messages": messages}).result()
-            while (chunk := self.send("next", number).result()) is not None:
-                yield chunk
+        def begin(messages: object, question: QuestionContext) -> Future[Any]:
+            names = ("id", "prompt", "input", "decisions")
+            turns = [{name: turn.get(name) for name in names} for turn in question.turns]
+            return self.send("generate", {"question": question.id, "messages": messages, "turns": turns})
 
-        async def asynchronous(messages: object, question: QuestionContext) -> AsyncIterator[str]:
-            number = await self.ask("generate", {"question": question.id, "messages": messages})
-            while (chunk := await self.ask("next", number)) is not None:
-                yield chunk
+        def step(model: int, key: str, idempotency_key: str) -> Future[Any]:
+            return self.send("step", {"model": model, "key": key, "idempotencyKey": idempotency_key})
+
+        def blocking_step(model: int, key: str, idempotency_key: str) -> Any:
+            return step(model, key, idempotency_key).result()
+
+        async def asynchronous_step(model: int, key: str, idempotency_key: str) -> Any:
+            return await asyncio.wrap_future(step(model, key, idempotency_key))
+
+        def blocking(messages: object, question: QuestionContext) -> Iterator[object]:
+            model = begin(messages, question).result()
+            while instruction := self.send("next", model).result():
+                if "status" in instruction:
+                    raise ProviderError(instruction["status"])
+                if key := instruction.get("once"):
+                    result = question.once(key, partial(blocking_step, model, key))
+                    self.send("stepped", {"model": model, "result": result}).result()
+                else:
+                    yield instruction["value"]
+
+        async def asynchronous(messages: object, question: QuestionContext) -> AsyncIterator[object]:
+            model = await asyncio.wrap_future(begin(messages, question))
+            while instruction := await self.ask("next", model):
+                if "status" in instruction:
+                    raise ProviderError(instruction["status"])
+                if key := instruction.get("once"):
+                    result = await question.once(key, partial(asynchronous_step, model, key))
+                    await self.ask("stepped", {"model": model, "result": result})
+                else:
+                    yield instruction["value"]
 
         stop = threading.Event()
         self.send("stopped").add_done_callback(lambda _: stop.set())
@@ -267,14 +299,29 @@ class Command:
         await invoke(self.client.answer, fields["stream"], generate, **options)
 
     async def question(self, fields: dict[str, Any]) -> None:
-        await invoke(self.chat.ask, fields["question"], fields["question"])
+        options = {"parent": fields["parent"]} if "parent" in fields else {}
+        await invoke(self.chat.ask, fields["question"], fields["input"], **options)
+
+    async def decide(self, fields: dict[str, Any]) -> object:
+        return await invoke(self.chat.decide, fields["question"], fields["decisions"])
+
+    async def delete(self, _: dict[str, Any]) -> None:
+        await invoke(self.chat.delete)
 
     async def stop(self, fields: dict[str, Any]) -> object:
         return (await invoke(self.chat.stop, fields["question"])).close_reason
 
     async def turns(self, _: dict[str, Any]) -> object:
-        turns = await invoke(self.chat.read)
-        return [{"id": turn.id, "text": turn.text, "outcome": turn.close_reason} for turn in turns]
+        return [
+            {
+                "id": turn.id,
+                "prompt": turn.prompt,
+                "text": turn.text,
+                "outcome": turn.close_reason,
+                "finishReason": turn.finish_reason,
+            }
+            for turn in await invoke(self.chat.read)
+        ]
 
     async def events(self, fields: dict[str, Any]) -> None:
         events = self.chat.follow(after=fields.get("after"))
