@@ -7,10 +7,12 @@ import { builderOf, isTool, messageOfAnswer, messageOfQuestion, type ReadMessage
 import type { UiMessage, UiPart } from "./ui_messages.js";
 
 /** The two functions of `ai`, and the options of the second, such as `tools`. */
-export type ModelMessagesOptions<Options, Result> = {
+export interface ModelMessagesOptions<Result> {
   readUIMessageStream: ReadMessages<unknown, never>;
-  convertToModelMessages: (messages: never[], options?: Options) => Result;
-} & NoInfer<Options>;
+  // It is generic, so TypeScript cannot infer the type of its options.
+  convertToModelMessages: (messages: never[], options?: never) => Result;
+  [option: string]: unknown;
+}
 
 /** The options of `convertToModelMessages` that decide what a part becomes. */
 interface Conversion {
@@ -24,9 +26,9 @@ const isBlank = ({ type, text }: UiPart) => type === "text" && !(text as string)
 const isApproved = ({ state, approval }: UiPart) => state === "approval-responded" && fieldsOf(approval).approved;
 
 /** The messages for `streamText()` or an agent. After an approval, the SDK runs the tool when it gets them. */
-export async function modelMessagesOf<Options, Result>(
+export async function modelMessagesOf<Result>(
   context: { turns: StoredTurn[] },
-  options: ModelMessagesOptions<Options, Result>,
+  options: ModelMessagesOptions<Result>,
 ): Promise<Awaited<Result>> {
   if (!Array.isArray(context?.turns)) throw new TypeError("modelMessagesOf() takes the third argument of generate");
   const { readUIMessageStream, convertToModelMessages, ...conversion } = options;
@@ -56,7 +58,7 @@ export async function modelMessagesOf<Options, Result>(
   }
   // Some providers reject a conversation that ends with the text of the assistant.
   if (question.decisions && !endsWithTool(messages.at(-1))) messages.push(CONTINUE);
-  return await convertToModelMessages(messages as never[], conversion as Options);
+  return await convertToModelMessages(messages as never[], conversion as never);
 }
 
 /** A tool without `execute` runs in the page, which has sent no result. */

@@ -51,6 +51,11 @@ export class Tree {
     return this.#unshown().length > 0 || this.#isCut(this.tip);
   }
 
+  /** Whether the page has begun the chat, and has no offset in it yet. A poll would not notice its deletion. */
+  get lacksOffset(): boolean {
+    return this.after === BEGINNING && this.branch().some(({ isUnsent }) => !isUnsent);
+  }
+
   addNewer({ turns, after = this.after, deleted }: RoutePage): void {
     if (deleted) this.clear();
     // A later question of this page overrides the branch of another window.

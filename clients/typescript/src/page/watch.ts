@@ -1,5 +1,6 @@
 // Shows a page the turns of other windows, and the deletion of its chat. No chunk of a stream can do that.
 import { isFailure } from "../chat/chunks.js";
+import type { RoutePage } from "../chat/route.js";
 import { onResume } from "../runtime.js";
 import { abortable, backoffMs, onAbort, sleep } from "../waiting.js";
 import { Rejection, type RouteClient } from "./route_client.js";
@@ -19,6 +20,7 @@ export interface Activity {
 
 /** The route responds at once if the chat is closed. */
 const POLL_INTERVAL_MS = 1000;
+const DELETED: RoutePage = { turns: [], deleted: true };
 
 /** Runs until the signal aborts, or the route rejects a request. */
 export async function watch<Message>(
@@ -39,12 +41,14 @@ export async function watch<Message>(
       await untilVisible(signal);
       const startedAt = performance.now();
       const { after } = tree;
-      const news = await route.turns({ after }, { signal });
+      const isDeleted = tree.lacksOffset && (await route.turns({}, { signal })).turns.length === 0;
+      const news = isDeleted ? DELETED : await route.turns({ after }, { signal });
       failures = 0;
       // Another connection of the same transport has been faster.
       if (tree.after !== after) continue;
       tree.addNewer(news);
-      if (tree.after === after) await sleep(Math.max(0, startedAt + POLL_INTERVAL_MS - performance.now()), signal);
+      if (tree.after === after && !tree.hasNews)
+        await sleep(Math.max(0, startedAt + POLL_INTERVAL_MS - performance.now()), signal);
     } catch (error) {
       if (signal.aborted) return;
       if (error instanceof Rejection) throw error;
