@@ -56,13 +56,14 @@ function checkAfter(change) {
 const DECISIONS = [{ toolCallId: "approval", approved: true }];
 
 /**
- * Adds a correct chat, and returns its record. The answer to q0 takes two attempts, calls a protected tool and asks for an
- * approval. q1 is a new root, and is stopped.
+ * Adds a correct chat, and returns its record. The answer to q0 takes two attempts, calls a protected tool and asks for
+ * an approval. q1 is a new root, and is stopped.
  */
 function addChat(h) {
   const input = (id) => ({ type: "tool-input-available", toolCallId: id, toolName: "order", input: id });
   const ordered = () => [input("k"), { type: "tool-output-available", toolCallId: "k", output: "k of model 0" }];
-  const answer = () => [...ordered(), "[1.1]", input("approval"), { type: "tool-approval-request", toolCallId: "approval" }];
+  const request = { type: "tool-approval-request", toolCallId: "approval" };
+  const answer = () => [...ordered(), "[1.1]", input("approval"), request];
   const tool = (at) => ({ key: "k", isProtected: true, result: "k of model 0", returnedAt: at, reportedAt: at + 1 });
   const user = (content) => ({ role: "user", content });
   const turn = (id, prompt, fields) => ({ id, prompt, input: null, decisions: null, ...fields });
@@ -70,9 +71,12 @@ function addChat(h) {
     number, question, prompt, life: 0, client: "a", beganAt: 10 * number, endedAt: 10 * number + 5, tools: [],
     messages: [user(prompt)], turns: [turn(question, prompt)], ...fields,
   });
-  const content = '[Tool call: order "k"]\n\n[Tool result: order "k of model 0"]\n\n[1.1]\n\n[Tool call: order "approval"]';
+  const content = [
+    '[Tool call: order "k"]', '[Tool result: order "k of model 0"]', "[1.1]", '[Tool call: order "approval"]',
+  ].join("\n\n");
+  const run = { ...tool(1), hasRun: true, idempotencyKey: "x" };
   const models = [
-    model(0, "q0", "first", { values: ordered(), tools: [{ ...tool(1), hasRun: true, idempotencyKey: "x" }], ending: "error" }),
+    model(0, "q0", "first", { values: ordered(), tools: [run], ending: "error" }),
     model(1, "q0", "first", { values: answer(), tools: [tool(11)], ending: "complete" }),
     model(2, "d", "first", {
       messages: [user("first"), { role: "assistant", content }, user("[Tool call approved: order]")],
@@ -80,7 +84,10 @@ function addChat(h) {
       values: ["[2.0]"],
       ending: "complete",
     }),
-    model(3, "q1", "second", { turns: [turn("q1", "second", { input: { text: "second" } })], values: ["[3.0]", "[3.1]"] }),
+    model(3, "q1", "second", {
+      turns: [turn("q1", "second", { input: { text: "second" } })],
+      values: ["[3.0]", "[3.1]"],
+    }),
   ];
   const messages = [
     { id: "q0", prompt: "first", token: "t0" },
@@ -90,8 +97,9 @@ function addChat(h) {
     { id: "q1", input: { text: "second" }, parent: null, token: "t2" },
     { answer: "q1", token: "t2", closeReason: "cancelled", attempt: "3", values: ["[3.0]"] },
   ];
-  const turns = () => [["q0", "first", "[1.1]", "complete"], ["d", "", "[2.0]", "complete"], ["q1", "second", "[3.0]", "cancelled"]]
-    .map(([id, prompt, text, outcome]) => ({ id, prompt, text, outcome, finishReason: null }));
+  const turns = () => [
+    ["q0", "first", "[1.1]", "complete"], ["d", "", "[2.0]", "complete"], ["q1", "second", "[3.0]", "cancelled"],
+  ].map(([id, prompt, text, outcome]) => ({ id, prompt, text, outcome, finishReason: null }));
   const trimmed = () => ({ id: "trimmed", text: "", outcome: "failed" });
   const denial = [{ toolCallId: "approval", approved: false }];
   h.program.chat = { lives: [{ questions: [{ id: "q0" }, { id: "q1" }] }] };
@@ -101,7 +109,7 @@ function addChat(h) {
     edit: call("question", "chat", 25, { question: "q1", input: { text: "second" }, parent: null }),
     approve: call("decide", "chat", 18, { question: "q0", decisions: DECISIONS, result: "d" }),
     deny: call("decide", "chat", 18, { question: "q0", decisions: denial, error: { code: "already_decided" } }),
-    turns: call("turns", "chat", 31, { result: turns().with(2, { id: "q1", prompt: "second", text: "", outcome: null }) }),
+    turns: call("turns", "chat", 31, { result: turns().with(2, { id: "q1", text: "", outcome: null }) }),
     chatStop: call("stop", "chat", 40, { question: "q1", result: "cancelled" }),
     lossyTurns: call("turns", "lossy", 10, { result: [trimmed()] }),
   });
@@ -119,7 +127,8 @@ function repeatStep({ models }, first) {
   Object.assign(models[1].tools[0], { hasRun: true, idempotencyKey: "x" });
 }
 
-const leave = (name, fields) => inChat((chat) => chat.scratch.push({ name, incarnation: "9", hasTtl: true, ...fields }));
+const leave = (name, fields) =>
+  inChat((chat) => chat.scratch.push({ name, incarnation: "9", hasTtl: true, ...fields }));
 
 /** Ends the plain response in another way. */
 function endPlain(h, outcome, fields) {
@@ -153,7 +162,9 @@ const LEGITIMATE = {
     h.program.faults = "proxy";
     repeatStep(chat, { reportedAt: undefined });
   }),
-  "an attempt after a death before the close": inChat(({ models }) => Object.assign(models[0], { ending: 403, diedAt: 6 })),
+  "an attempt after a death before the close": inChat(({ models }) => {
+    Object.assign(models[0], { ending: 403, diedAt: 6 });
+  }),
   "a buffer that a late stop has created": leave("q1.t2"),
   "an error of a dead worker": (h) => Object.assign(h.calls.writer, { hasDied: true, error: { code: "client_dead" } }),
   "an attempt after a shutdown": (h) => {
@@ -335,11 +346,15 @@ const DEFECTS = {
       h.program.faults = "proxy";
       repeatStep(chat);
     }),
-    "a reported tool without protection": inChat((chat) => repeatStep(chat, { isProtected: false, returnedAt: undefined })),
+    "a reported tool without protection": inChat((chat) => {
+      repeatStep(chat, { isProtected: false, returnedAt: undefined });
+    }),
   },
   "step-identity": {
     "the result of another question": inChat(({ models }) => (models[1].tools[0].result = "k of model 3")),
-    "an idempotency key that changes": inChat(({ models }) => Object.assign(models[1].tools[0], { hasRun: true, idempotencyKey: "y" })),
+    "an idempotency key that changes": inChat(({ models }) => {
+      Object.assign(models[1].tools[0], { hasRun: true, idempotencyKey: "y" });
+    }),
     "an idempotency key of two questions": inChat(({ models }) => {
       models[3].tools.push({ ...models[0].tools[0], result: "k of model 3" });
     }),

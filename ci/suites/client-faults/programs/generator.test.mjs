@@ -53,7 +53,8 @@ test("a successor has the ids of the deleted chat, and stops each that may be si
   for (const { lives: [first, successor] } of deleted) {
     for (const [index, { id, script }] of first.questions.entries()) {
       assert.equal(successor.questions[index].id, id);
-      assert(script.ending !== "silent" || successor.steps.some(({ op, question }) => op === "stop" && question === id));
+      const isStopped = successor.steps.some(({ op, question }) => op === "stop" && question === id);
+      assert(script.ending !== "silent" || isStopped);
     }
   }
 });

@@ -1,7 +1,7 @@
 // Draws the chat of a program. It has a random stream of its own, so each seed keeps its other steps.
 import { seeded } from "../../random.mjs";
 
-/** The requests within which a worker dies after each event. They reach to the next event, or to the acknowledgement. */
+/** A worker dies within this many requests after an event. They reach to the next event, or to the acknowledgement. */
 const DEATH_REQUESTS = { start: 14, model: 3, tool: 4, ending: 8 };
 /** Ends each chat, so that its readers know when they have all turns. */
 export const LAST_QUESTION = "last";

@@ -95,7 +95,8 @@ export class Workers {
   /** Keeps what the worker has left behind, for the coverage. */
   async #recordDeath() {
     const { cluster } = this.#execution;
-    const [messages, scratch] = await Promise.all([readMessages(cluster, this.#chat), readScratch(cluster, this.#chat)]);
+    const reads = [readMessages(cluster, this.#chat), readScratch(cluster, this.#chat)];
+    const [messages, scratch] = await Promise.all(reads);
     this.#record.deaths.push({ messages, scratch });
   }
 

@@ -35,10 +35,11 @@ function securedAt(history, model, { returnedAt, reportedAt }) {
 }
 
 function contentOfAnswer({ values, closeReason, finishReason }) {
+  // The text of a failed answer may be a message of the application.
+  const keepsText = closeReason !== "failed" || finishReason;
   const paragraphs = [""];
   for (const value of withoutRetracted(values)) {
-    // The text of a failed answer may be a message of the application.
-    if (typeof value === "string" && (closeReason !== "failed" || finishReason)) paragraphs.push(paragraphs.pop() + value);
+    if (typeof value === "string" && keepsText) paragraphs.push(paragraphs.pop() + value);
     if (value.type === "tool-input-available") paragraphs.push(`[Tool call: ${TOOL} ${show(value.input)}]`, "");
     if (value.type === "tool-output-available") paragraphs.push(`[Tool result: ${TOOL} ${show(value.output)}]`, "");
   }
@@ -113,7 +114,8 @@ export const MODEL_PROPERTIES = {
   /** A step has the result of a run for its own question, and an idempotency key that only those runs share. */
   *"step-identity"(history) {
     const models = history.chat?.models ?? [];
-    const steps = models.flatMap((model) => model.tools.filter(({ isProtected }) => isProtected).map((tool) => ({ model, ...tool })));
+    const steps = models.flatMap((model) =>
+      model.tools.filter(({ isProtected }) => isProtected).map((tool) => ({ model, ...tool })));
     const runs = steps.filter(({ hasRun }) => hasRun);
     for (const { model, key, result, returnedAt, hasRun, idempotencyKey } of steps) {
       const isOwn = (run) => run.key === key && isSameQuestion(run.model, model);
@@ -121,7 +123,7 @@ export const MODEL_PROPERTIES = {
       if (returnedAt && !hasSource) yield `once() has returned ${show(result)} to model ${model.number}`;
       const isComparable = (run) => hasRun && messagesOf(history, model) && messagesOf(history, run.model);
       const other = runs.find((run) => isComparable(run) && isOwn(run) !== (run.idempotencyKey === idempotencyKey));
-      if (other) yield `the idempotency key of ${key} in model ${model.number} conflicts with model ${other.model.number}`;
+      if (other) yield `the idempotency keys of ${key} conflict in models ${model.number} and ${other.model.number}`;
     }
   },
 
