@@ -41,7 +41,7 @@ before(async () => {
   const settings = { "access.rules": join(directory, "access.toml"), "cluster.groups": 1 };
   cluster = await startServer({ nodes: 3, settings });
   holdfast = new Holdfast({ urls: cluster.urls, token: tokens[1] });
-  env = { ...process.env, HOLDFAST_URL: cluster.urls.join(), HOLDFAST_TOKEN: tokens[1], OPENAI_API_KEY: "" };
+  env = { ...process.env, HOLDFAST_URL: cluster.urls.join(), HOLDFAST_TOKEN: tokens[1], OPENAI_API_KEY: undefined };
   origin = `http://127.0.0.1:${await freePort()}`;
   await startWebServer();
   browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
@@ -425,7 +425,7 @@ describe("the page", () => {
 
   it("gets answers from the example's own mock", async () => {
     await workers.at(-1).kill("SIGTERM");
-    startWorker({ MODEL: "", OPENAI_BASE_URL: "" });
+    startWorker({ MODEL: undefined });
     await page.getByLabel("Tone").selectOption("concise");
     await window.button("Find books about the sea").click();
     const found = ["Find books about the sea", "[Search for “the sea”: 2 found]We have Moby-Dick and Treasure Island."];

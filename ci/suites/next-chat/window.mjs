@@ -20,8 +20,9 @@ export async function eventually(read, expected) {
 function textsOf(articles) {
   function textOf(part) {
     if (part.matches(".text")) return part.textContent;
-    const words = part.alt ?? [...part.childNodes].map((node) => node.textContent).filter(Boolean).join(": ");
-    return `[${words.replace(/, no\. \w{6}$/, "")}]`;
+    if (!part.matches("header")) return `[${part.alt ?? part.textContent}]`;
+    const [, title, status] = part.children;
+    return `[${title.textContent}: ${status.textContent.replace(/, no\. \w{6}$/, "")}]`;
   }
   const selector = ".text, .tool header, .notice, .file, img";
   return articles.map((article) => [...article.querySelectorAll(selector)].map(textOf).join(""));

@@ -12,7 +12,7 @@ function configuredModel(): LanguageModel {
     return mock;
   }
   // The provider requires a key, also for a local server that ignores it.
-  return createOpenAI({ baseURL: OPENAI_BASE_URL || undefined, apiKey: OPENAI_API_KEY || "none" }).chat(MODEL);
+  return createOpenAI({ baseURL: OPENAI_BASE_URL, apiKey: OPENAI_API_KEY || "none" }).chat(MODEL);
 }
 
 export const model = configuredModel();

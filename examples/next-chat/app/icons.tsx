@@ -16,7 +16,8 @@ const PATHS = {
 };
 
 export function Icon({ name }: { name: keyof typeof PATHS }) {
-  return <svg viewBox="0 0 24 24" aria-hidden><path d={PATHS[name]} /></svg>;
+  const fill = name === "stop" ? "currentColor" : "none";
+  return <svg viewBox="0 0 24 24" aria-hidden><path d={PATHS[name]} fill={fill} /></svg>;
 }
 
 type IconButtonProps = ComponentProps<"button"> & { icon: keyof typeof PATHS; label: string };

@@ -12,14 +12,10 @@ export interface ChatList {
 
 const PAGE_SIZE = 20;
 
-export async function GET({ nextUrl, signal }: NextRequest): Promise<Response> {
+export async function GET({ nextUrl }: NextRequest): Promise<Response> {
   const name = await chatsOfUser();
   // The additional chat shows whether another page follows.
-  const listed = await holdfast.chats(name).list({
-    limit: PAGE_SIZE + 1,
-    after: nextUrl.searchParams.get("after"),
-    signal,
-  });
+  const listed = await holdfast.chats(name).list({ limit: PAGE_SIZE + 1, after: nextUrl.searchParams.get("after") });
   const list: ChatList = {
     chats: listed.slice(0, PAGE_SIZE).map((chat) => ({ id: chat.name.slice(name.length + 1), title: chat.title })),
     next: listed.length > PAGE_SIZE ? listed[PAGE_SIZE - 1].cursor : undefined,
