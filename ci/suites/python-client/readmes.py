@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import httpx
 
@@ -37,6 +38,9 @@ def blocking_model() -> Iterator[str]:
 
 async def run(page: str, **names: Any) -> dict[str, Any]:
     for block in re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE):
+        # ci/recipes/test_pydantic_chat.py runs this one, with the SDK.
+        if "pydantic_ai" in block:
+            continue
         # The faults may begin before the first request, which must not be taken for a wrong URL.
         block = re.sub(r"Holdfast\(.*?\)", f"Holdfast({URLS}, wait_for_cluster=True)", block)
         # The caller provides an output that lasts into the faults.
@@ -62,7 +66,7 @@ async def main() -> None:
 
     given = {"saved": None, "show": show, "send_mail": send_mail, "shutdown": shutdown}
     pages = await asyncio.gather(
-        run("clients/python/README.md", call_model=model, generate=generate, **given),
+        run("clients/python/README.md", call_model=model, generate=generate, signed_in_user=lambda: "ann", **given),
         asyncio.to_thread(asyncio.run, run("README.md", model_output=blocking_model())),
     )
     assert shown == {"rooms/lobby": [{"text": "hello"}], "orders/1": orders[-20:]}, shown
@@ -75,6 +79,8 @@ async def main() -> None:
             assert (await stream.info()).close_reason == "complete"
     async with httpx.AsyncClient(transport=httpx.ASGITransport(pages[0]["app"])) as receiver:
         assert (await receiver.post("http://receiver/shipping", json={})).status_code == 401
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(pages[0]["api"])) as page:
+        assert (await page.get(f"http://application/api/chats/{uuid4()}")).json()["turns"] == []
 
 
 asyncio.run(main())

@@ -29,6 +29,7 @@ from holdfast import Conflict, FailResponse, InvalidRequest, InvalidWebhook, Par
 if sys.version_info < (3, 11):
     from exceptiongroup import ExceptionGroup
 
+
 def test_each_question_is_answered_once_with_the_usable_turns_before_it(client, name, caplog):
     def generate(messages, question):
         if question.id == "unpaid":
@@ -516,7 +517,13 @@ def test_invalid_arguments_are_rejected_before_any_request(proxy, proxied):
         with pytest.raises(InvalidRequest, match="generate must"):
             proxied.answer("bad/*", generate)
     invalid = {"turns": -1, "max_attempts": 0, "timeout": 0, "webhook": None, "unknown": 1}
-    wrong_types = {"max_attempts": 2.5, "concurrency": None, "timeout": "5", "content_type": None, "retry_after_tools": 1}
+    wrong_types = {
+        "max_attempts": 2.5,
+        "concurrency": None,
+        "timeout": "5",
+        "content_type": None,
+        "retry_after_tools": 1,
+    }
     not_text = [("content_type", "json"), ("content_type", "application/x-ndjson")]
     for option, value in [*invalid.items(), *wrong_types.items(), *not_text]:
         with pytest.raises(InvalidRequest, match=option):

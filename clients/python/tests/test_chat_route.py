@@ -70,7 +70,9 @@ def test_a_page_asks_decides_pages_and_deletes(client, send, name):
         assert send("PUT", {"decisions": []}, decide="b").json() == decided
         ended(chat)
     assert decided == {"id": decided["id"], "prompt": "", "parent": "b", "decisions": decisions}
-    assert send("GET", after=new["after"]).json()["turns"] == [decided | {"values": ["Paid."], "closeReason": "complete"}]
+    assert send("GET", after=new["after"]).json()["turns"] == [
+        decided | {"values": ["Paid."], "closeReason": "complete"}
+    ]
     page = send("GET")
     assert page.headers["cache-control"] == "no-store, no-transform"
     assert [turn["id"] for turn in page.json()["turns"]] == ["b", decided["id"]]

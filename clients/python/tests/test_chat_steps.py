@@ -44,15 +44,17 @@ def test_a_step_of_any_kind_runs_in_one_attempt(client, name, caller):
             raise ProviderError(503)
 
     def blocking(_, question):
-        return finish(question, [question.once(*step) for step in steps(question)])
+        yield from finish(question, [question.once(*step) for step in steps(question)])
 
     async def thread(_, question):
         with ThreadPoolExecutor() as threads:
             calls = [asyncio.wrap_future(threads.submit(question.once, *step)) for step in steps(question)]
-            return finish(question, await asyncio.gather(*calls))
+            for chunk in finish(question, await asyncio.gather(*calls)):
+                yield chunk
 
     async def coroutine(_, question):
-        return finish(question, await asyncio.gather(*(question.once(*step) for step in steps(question))))
+        for chunk in finish(question, await asyncio.gather(*(question.once(*step) for step in steps(question)))):
+            yield chunk
 
     chat = asked(client, f"{name}/1", "a")
     generate = {"blocking": blocking, "thread": thread, "coroutine": coroutine}[caller]
@@ -142,7 +144,11 @@ def test_no_attempt_follows_an_unprotected_tool_by_default(client, name, retry_a
     calls = []
 
     def generate(_, question):
-        calls.append(question.once("key", lambda: "protected"))
+        calls.append(question.once("before the output", lambda: "other"))
+        return chunks(question)
+
+    def chunks(question):
+        question.once("key", lambda: "protected")
         yield from output("other")
         raise ProviderError(503)
 
@@ -167,7 +173,12 @@ def test_a_permanent_error_or_a_limit_ends_the_answer_at_once(client, name):
     with answering(client, f"{name}/*", generate):
         ended(chat)
     endings = [(turn.close_reason, turn.finish_reason, turn.rejected) for turn in chat.read()]
-    assert endings == [("failed", None, True), ("failed", None, False), ("failed", "length", False), ("complete", None, False)]
+    assert endings == [
+        ("failed", None, True),
+        ("failed", None, False),
+        ("failed", "length", False),
+        ("complete", None, False),
+    ]
     assert calls[3:] == ["denied [There was no answer.] long Half next"]
     assert chat.stop("long").finish_reason == "length"
     assert stored(client, f"wake/{name}.errors") == [

@@ -7,14 +7,15 @@ from types import EllipsisType
 from typing import Any
 
 from ._call import Call
-from ._chat_asking import ask, conflict, decide, stop
+from ._chat_asking import ask, conflict, decide
 from ._chat_folding import record_of
-from ._chat_layout import Decision, answers_of, bucket_of
-from ._chat_log import MAX_PAGE, ChatLog
+from ._chat_layout import Decision, answers_of, bucket_of, streams_of
+from ._chat_log import ChatLog, despite_deletion
+from ._chat_stopping import stop
 from ._chat_turns import LAST, LoadedTurn, Page, Turn, load_page, load_turns, load_unless_deleted
 from ._chat_updates import OpenHistory, TurnFollower
 from ._chat_values import StepSeparator, canonical_json, content_of, is_blank, is_retraction
-from ._chat_writes import ChatCall, append_value, delete_streams, incarnation_of_stream
+from ._chat_writes import LINEARIZABLE, ChatCall, append_value, delete_streams, incarnation_of_stream
 from ._errors import NotFound, require
 from ._heartbeat import with_heartbeat
 from ._listing import list_all
@@ -81,8 +82,7 @@ class AsyncChat:
     async def fork(self, target: str, *, at: str | None = None) -> None:
         """Creates a chat with the turns of this one up to the question `at`. An open answer is `abandoned` there."""
         bucket_of(target)
-        log = await ChatLog.open(self._call, MAX_PAGE)
-        await log.extend_until(lambda: False)
+        log = await ChatLog.whole(self._call)
         if not (last := await log.find_last(lambda asked: at in (None, asked.id))):
             which = "" if at is None else f" with the id {at}"
             error = NotFound("question_not_found", f"{self.name!r} has no question{which}")
@@ -105,14 +105,19 @@ class AsyncChat:
     @operation
     async def delete(self) -> None:
         """Deletes the chat with all its answers, and aborts their models. A chat that does not exist is no error."""
-        prefix = answers_of(self.name)
-        # In this order, no listed stream is that of a successor. A worker removes what it creates later.
-        listed = await list_all(self._transport, prefix)
-        incarnation = await incarnation_of_stream(self._call, self.name)
-        if incarnation:
+        # A repeated request must not delete a successor.
+        if incarnation := await incarnation_of_stream(self._call, self.name):
             await delete_streams(self._call, [self.name], incarnation)
+        prefix = answers_of(self.name)
+        # A worker looks for the chat after it has created a buffer, so it calls no model for one that this list lacks.
+        listed = await list_all(self._transport, prefix, **LINEARIZABLE)
         # The others are those of chats below this name.
-        await delete_streams(self._call, [name for name in listed if "/" not in name.removeprefix(prefix)])
+        if not (answers := {name for name in listed if "/" not in name.removeprefix(prefix)}):
+            return
+        # A question precedes its streams, so this finds those that belong to a successor.
+        successor = await despite_deletion(lambda: ChatLog.whole(self._call))
+        kept = {name for asked in successor.questions for name in streams_of(self.name, asked)}
+        await delete_streams(self._call, sorted(answers - kept))
 
     @operation
     async def read(self, *, last: int = LAST, before: str | None = None) -> list[Turn]:

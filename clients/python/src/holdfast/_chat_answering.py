@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from types import EllipsisType
 from typing import Any
 
-from ._chat_folding import fold, is_refusal, lifetime_of, store_record
+from ._chat_buffers import load_buffers
+from ._chat_folding import fold, lifetime_of, store_ending
 from ._chat_layout import SUBSTITUTE, Asked, Decision, buffer_of, early_stop_of, is_inherited
 from ._chat_log import ChatLog
 from ._chat_steps import Once, Steps
@@ -19,9 +20,10 @@ from ._chat_writes import (
     cancel_stream,
     delete_streams,
     incarnation_of_stream,
+    is_denial,
     run_all,
 )
-from ._errors import DELETED, CutShort, FailResponse, HoldfastError, rejection_of
+from ._errors import CutShort, FailResponse, HoldfastError, rejection_of
 from ._job import Job
 from ._parts import PROSE_SOURCES
 from ._runtime import log
@@ -88,17 +90,21 @@ class Answering:
         call = self._call
         asked = self._asked
         early_stop = early_stop_of(call.chat, asked.id)
-        reads = [ChatLog.open(call, self._settings.turns + 1), incarnation_of_stream(call, early_stop)]
-        self._log, is_stopped = await run_all(reads)
+        substitute = self._buffer + SUBSTITUTE
+        reads = [ChatLog.open(call, self._settings.turns + 1), load_buffers(call.transport, [early_stop, substitute])]
+        self._log, streams = await run_all(reads)
+        is_stopped = bool(streams[early_stop].close_reason)
         # The wake has read this question in advance, and its chat may be gone.
-        has_chat = self._log.owns(asked) and await self._answer_unless_deleted(bool(is_stopped))
+        has_chat = self._log.owns(asked)
+        if has_chat and not streams[substitute].close_reason:
+            has_chat = await self._answer_unless_deleted(is_stopped)
         await self._steps.end()
         scratch = [self._steps.stream]
         # Without a token, the name may belong to a question of the chat's successor.
         if asked.token or not (has_chat or await incarnation_of_stream(call, call.chat)):
             scratch.append(self._buffer)
         if asked.token and not has_chat:
-            scratch.append(self._buffer + SUBSTITUTE)
+            scratch.append(substitute)
         if is_stopped and has_chat:
             scratch.append(early_stop)
         await self._remove(scratch)
@@ -109,7 +115,7 @@ class Answering:
             await self._answer(is_stopped)
         except Exception:
             # A timeout or a lost lease must be reported at once.
-            if self._job.cancelled.is_set() or await self._has_chat():
+            if self._job.cancelled.is_set() or await self._log.exists():
                 raise
             self._job._state.dismiss(self._buffer)
             return False
@@ -122,7 +128,7 @@ class Answering:
         if chat.record_of(asked) or is_inherited(self._call.chat, asked):
             return
         if await self._respond(is_stopped):
-            await self._record_unless_refused(LoadedTurn(asked, [], {"closeReason": "failed"}))
+            await store_ending(chat, LoadedTurn(asked, [], {"closeReason": "cancelled" if is_stopped else "failed"}))
         elif not asked.token:
             # This finds a deletion.
             await chat.refresh()
@@ -137,7 +143,9 @@ class Answering:
 
         async def source() -> object:
             question = await self._load_question()
-            return await self._settings.generate(question)
+            output = await self._settings.generate(question)
+            self._steps.begin_output()
+            return output
 
         state = self._job._state
         # The later questions of a parked chat would never be answered.
@@ -152,7 +160,6 @@ class Answering:
                 headers = lifetime_of(self._log) if has_token else None
                 await self._settings.respond(self._buffer, source, headers=headers, job=self._job)
         except Exception as error:
-            self._steps.is_interrupted = True
             if self._job.cancelled.is_set():
                 raise
             await self._log.refresh()
@@ -199,34 +206,21 @@ class Answering:
     async def _abandon(self, turn: LoadedTurn) -> None:
         """Jobs run in order, so that of this earlier question was skipped, and its readers would wait for ever."""
         turn.outcome = {"closeReason": turn.buffer.close_reason or "abandoned"}
-        if await self._record_unless_refused(turn) and turn.asked.token:
+        turn.outcome = await store_ending(self._log, turn)
+        if turn.asked.token:
             await self._remove([buffer_of(self._call.chat, turn.asked), Steps(self._call, turn.asked).stream])
-
-    async def _record_unless_refused(self, turn: LoadedTurn) -> bool:
-        """Gives the turn the outcome that counts. Returns whether it has a record."""
-        try:
-            turn.outcome = await store_record(self._log, turn)
-        except HoldfastError as error:
-            if not is_refusal(error):
-                raise
-            return False
-        return True
 
     def protects(self, result: ToolResult) -> bool:
         return self._steps.protects(result)
 
     async def is_obsolete(self) -> bool:
-        return not await self._has_chat() or self._log.record_of(self._asked) is not None
+        return not await self._log.exists() or self._log.record_of(self._asked) is not None
 
     async def before_failure(self, error: BaseException, has_output: bool) -> None:
         if isinstance(error, _Obsolete):
             return
-        if isinstance(error, CutShort):
-            await self._steps.store_failure(finishReason=error.finish_reason)
-            return
-        is_refused = isinstance(error, FailResponse) or rejection_of(error) in _BAD_CONTENT
-        if is_refused and not has_output:
-            await self._steps.store_failure(rejected=True)
+        # An earlier attempt may have stored other details, and died before its close.
+        await self._steps.store_failure(_details_of(error, has_output))
         if not isinstance(error, FailResponse):
             await self._keep_error(error)
 
@@ -239,21 +233,18 @@ class Answering:
         with suppress(HoldfastError):
             await append_value(self._call, f"wake/{self._settings.subscription}.errors", value, headers)
 
-    async def _has_chat(self) -> bool:
-        """Reads up to the tail."""
-        try:
-            await self._log.refresh()
-        except HoldfastError as error:
-            if error.code not in DELETED:
-                raise
-            return False
-        return True
-
     async def _remove(self, streams: list[str]) -> None:
         try:
             await delete_streams(self._call, streams)
         except HoldfastError as error:
             # Their lifetime removes them, and no retry would.
-            if error.code != "forbidden":
+            if not is_denial(error):
                 raise
             log.error("the streams of an answer in %r cannot be deleted: %s", self._call.chat, error)
+
+
+def _details_of(error: BaseException, has_output: bool) -> dict[str, Any]:
+    if isinstance(error, CutShort):
+        return {"finishReason": error.finish_reason}
+    is_refused = isinstance(error, FailResponse) or rejection_of(error) in _BAD_CONTENT
+    return {"rejected": True} if is_refused and not has_output else {}

@@ -1,27 +1,16 @@
-"""Stores questions and decisions, and stops their answers."""
+"""Stores questions and decisions."""
 
 from typing import Any
 
-from ._chat_folding import fold, store_record
-from ._chat_layout import (
-    Decision,
-    Outcome,
-    Question,
-    buffer_of,
-    early_stop_of,
-    is_decision,
-    is_id,
-    new_token,
-    problem_of_id,
-)
+from ._chat_layout import Decision, Question, is_decision, is_id, new_token, problem_of_id
 from ._chat_log import ChatLog, despite_deletion
 from ._chat_tool_calls import OpenCalls
-from ._chat_turns import LoadedTurn, StoredTurn, load_turn, load_turns
+from ._chat_turns import StoredTurn, load_turns
 from ._chat_values import canonical_json
-from ._chat_writes import ChatCall, append_value, cancel_stream
+from ._chat_writes import ChatCall, append_value, is_denial
 from ._errors import Conflict, HoldfastError, invalid, require
 from ._wire import byte_offset, encode, incarnation_of
-from ._writes import Ending, condition_of
+from ._writes import condition_of
 
 
 def conflict(code: str, message: str) -> Conflict:
@@ -60,19 +49,31 @@ async def ask(call: ChatCall, id: str, input: object, parent: Any) -> None:
         # The incarnation keeps a question from following a turn of a deleted chat.
         return await append_value(call, call.chat, question, {"stream-incarnation": incarnation_of(log.next)}, id)
 
-    async def require_same_content() -> None:
-        log = await ChatLog.open(call, 0, next)
+    async def require_same_content(end: str) -> None:
+        log = await ChatLog.open(call, 0, end)
         # It may be trimmed, or deleted with its chat.
         first = await log.find(id)
         if first and _content_of(first.question) != _content_of(content):
             raise conflict("question_exists", f"{call.chat!r} has another question with the id {id}; use a new id")
 
-    if is_id(parent):
-        next, is_duplicate = await despite_deletion(store_after_parent)
-    else:
-        next, is_duplicate = await append_value(call, call.chat, question, {"stream-create": "true"}, id)
-    if is_duplicate:
-        await despite_deletion(require_same_content)
+    try:
+        if is_id(parent):
+            end, is_duplicate = await despite_deletion(store_after_parent)
+        else:
+            end, is_duplicate = await append_value(call, call.chat, question, {"stream-create": "true"}, id)
+    except HoldfastError as error:
+        # Unlike a missing chat, this one cannot be created.
+        if error.code == "stream_gone":
+            raise conflict(error.code, error.message) from error
+        raise
+    if not is_duplicate:
+        return
+    try:
+        await despite_deletion(lambda: require_same_content(end))
+    except HoldfastError as error:
+        # A client that may only append cannot compare them.
+        if not is_denial(error):
+            raise
 
 
 def _unknown_parent(call: ChatCall, parent: str) -> Conflict:
@@ -99,15 +100,19 @@ async def _store_decisions(call: ChatCall, parent: str, decisions: list[Decision
     # A position is unique in its chat, and unlike the parent's id it does not grow with each decision.
     id = f"decision-{byte_offset(asked.offset)}"
     token = new_token(call.chat)
-    question = _given(id=id, parent=parent, decisions=decisions, input=input, token=token)
+    question = _given(id=id, parent=parent, decisions=decisions, input=input)
     while True:
         for other in log.questions:
             if other.offset > asked.offset and "decisions" in other.question and other.question["parent"] == parent:
                 return other.question
+        # The first decision may be trimmed too.
+        if log.has_lost(asked):
+            raise _unknown_parent(call, parent)
         _require_open([turn.as_stored() for turn in turns], decisions)
         require_id(call.chat, id, token)
         try:
-            await append_value(call, call.chat, question, {"if-match": condition_of(log.next)})
+            await append_value(call, call.chat, question | {"token": token}, {"if-match": condition_of(log.next)})
+            return question | {"prompt": ""}
         except HoldfastError as error:
             if error.code != "precondition_failed":
                 raise
@@ -123,40 +128,3 @@ def _require_open(turns: list[StoredTurn], decisions: list[Decision]) -> None:
         if not calls.accepts(decision):
             problem = f"the answer to {id} does not wait for this decision on {decision['toolCallId']}"
             raise conflict("call_not_open", problem)
-
-
-async def stop(call: ChatCall, id: str) -> Ending:
-    """A stop that finds no question leaves a stream for its worker, and looks again.
-
-    The question is then either found, or stored after that stream, for which its worker looks.
-    """
-    require_id(call.chat, id)
-    if ending := await despite_deletion(lambda: _stop_if_asked(call, id)):
-        return ending
-    early = await cancel_stream(call, early_stop_of(call.chat, id), is_scratch=True)
-    return await despite_deletion(lambda: _stop_if_asked(call, id)) or early
-
-
-async def _stop_if_asked(call: ChatCall, id: str) -> Ending | None:
-    def ending_of(outcome: Outcome) -> Ending:
-        return Ending(outcome["closeReason"], log.next, finish_reason=outcome.get("finishReason"))
-
-    log = await ChatLog.open(call, 1)
-    if not (asked := await log.find(id)):
-        return None
-    turn = await load_turn(log, asked)
-    if turn.outcome:
-        return ending_of(turn.outcome)
-    try:
-        ending = await cancel_stream(call, buffer_of(call.chat, asked), is_scratch=bool(asked.token))
-        if not asked.token:
-            return ending
-        # No worker may be running. The one that gets the job removes the buffer.
-        outcome = await fold(log, asked)
-    except HoldfastError as error:
-        if error.code != "stream_gone":
-            raise
-        # The buffer was deleted while it had a fork, such as its substitute.
-        turn = await load_turn(log, asked)
-        outcome = turn.outcome or await store_record(log, LoadedTurn(asked, [], {"closeReason": "cancelled"}))
-    return ending_of(outcome)

@@ -5,6 +5,7 @@ from typing import Any
 
 from . import _json
 from ._call import Call
+from ._chat_writes import LINEARIZABLE
 from ._errors import UNEXPECTED_RESPONSE, Unavailable
 from ._positions import UNAVAILABLE, Item
 from ._transport import Transport
@@ -69,7 +70,7 @@ async def load_buffers(transport: Transport, streams: list[str]) -> dict[str, Bu
 
 async def _poll(transport: Transport, offsets: dict[str, str | None]) -> list[Item]:
     """Reads one event. Unlike `follow()`, this tells which streams are missing."""
-    query = {"live": "false", "errors": "inline", **QUALIFIED}
+    query = {"live": "false", "errors": "inline", **QUALIFIED, **LINEARIZABLE}
     # The transport expects JSON unless the call is raw.
     response = await transport.send(Call("POST", "/v1/follow", query, body={"streams": offsets}, is_raw=True))
     # The bytes after the last line break are incomplete.

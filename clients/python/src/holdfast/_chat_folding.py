@@ -12,10 +12,13 @@ from ._chat_log import ChatLog
 from ._chat_steps import Steps
 from ._chat_turns import LoadedTurn
 from ._chat_values import folded
-from ._chat_writes import SCRATCH_TTL, append_value
+from ._chat_writes import SCRATCH_TTL, append_value, is_denial
 from ._errors import HoldfastError
-from ._wire import JSON, Message, present, stream_path
+from ._wire import Message, present, stream_path
 from ._writes import Target, condition_of
+
+OnRefusal = Callable[[Exception], None]
+"""Learns why an answer is in a substitute instead of a record."""
 
 # A fork cannot drop the lifetime of its source.
 _CENTURY = 100 * 365 * 86_400
@@ -42,12 +45,12 @@ def _timestamp_of(rfc3339: str) -> float:
     return float("inf")
 
 
-def is_refusal(error: HoldfastError) -> bool:
-    """Whether the chat will never take this record: it is closed, the record too large, or a permission missing."""
-    return error.code in ("stream_closed", "forbidden") or error.status in (400, 413)
+def _is_refusal(error: HoldfastError) -> bool:
+    """Whether no retry would store this record soon: the chat is closed or full, or the worker may not append to it."""
+    return error.code in ("stream_closed", "quota_exceeded") or error.status in (400, 413) or is_denial(error)
 
 
-async def store_record(log: ChatLog, turn: LoadedTurn) -> Outcome:
+async def _store_record(log: ChatLog, turn: LoadedTurn) -> Outcome:
     """Stores the record unless the question has one, and returns the outcome that counts."""
     while True:
         if earlier := log.record_of(turn.asked):
@@ -59,7 +62,7 @@ async def store_record(log: ChatLog, turn: LoadedTurn) -> Outcome:
             # The condition excludes a second record, another incarnation, and a title that is out of date.
             next, _ = await append_value(log.call, log.call.chat, record, {"if-match": condition_of(offset)})
         except HoldfastError as error:
-            if error.code != "precondition_failed" and not is_refusal(error):
+            if error.code != "precondition_failed" and not _is_refusal(error):
                 raise
             await log.refresh()
             if log.next == offset:
@@ -68,27 +71,55 @@ async def store_record(log: ChatLog, turn: LoadedTurn) -> Outcome:
             log.append([Message(record, offset, next)])
 
 
-async def fold(log: ChatLog, asked: Asked, on_refusal: Callable[[Exception], None] | None = None) -> Outcome:
-    """Follows the close of the buffer. `on_refusal` learns why the answer is in a substitute instead of a record."""
+async def _store_substitute(log: ChatLog, turn: LoadedTurn) -> None:
+    """A fork shares the values of the buffer, however many they are."""
+    buffer = buffer_of(log.call.chat, turn.asked)
+    headers: dict[str, Any] = {"stream-closed": "true", "stream-close-reason": turn.outcome["closeReason"]}
+    if turn.attempt:
+        headers |= {"stream-forked-from": stream_path(buffer), "stream-fork-offset": turn.buffer.offset}
+        headers["content-type"] = None
+    substitute = Target(log.call.transport, buffer + SUBSTITUTE, "text/plain")
+    await substitute.create(None, None, headers | lifetime_of(log, _CENTURY))
+
+
+async def _substitute_of(log: ChatLog, asked: Asked) -> Outcome:
+    """It is empty if there is none."""
+    stream = buffer_of(log.call.chat, asked) + SUBSTITUTE
+    buffers = await load_buffers(log.call.transport, [stream])
+    return present({"closeReason": buffers[stream].close_reason})
+
+
+async def store_ending(log: ChatLog, turn: LoadedTurn, on_refusal: OnRefusal | None = None) -> Outcome:
+    """Gives a question its ending, unless it has one. Returns the outcome that counts."""
+    # Another client may have removed the buffer for a substitute, which a record would override.
+    if substituted := None if turn.values else await _substitute_of(log, turn.asked):
+        return substituted
+    try:
+        return await _store_record(log, turn)
+    except HoldfastError as error:
+        if not _is_refusal(error):
+            raise
+        if on_refusal and error.code != "stream_closed":
+            on_refusal(error)
+    try:
+        await _store_substitute(log, turn)
+    except HoldfastError:
+        if not (first := await _substitute_of(log, turn.asked)):
+            raise
+        return first
+    return {"closeReason": turn.outcome["closeReason"]}
+
+
+async def fold(log: ChatLog, asked: Asked, on_refusal: OnRefusal | None = None) -> Outcome:
+    """Follows the close of the buffer."""
     call = log.call
     stream = buffer_of(call.chat, asked)
     buffers = await load_buffers(call.transport, [stream, stream + SUBSTITUTE])
     if substituted := buffers[stream + SUBSTITUTE].close_reason:
         return {"closeReason": substituted}
-    # If the buffer is missing or open again, another client has folded it, and its record counts.
+    # If the buffer is missing or open again, another client has folded it, and its ending counts.
     buffer = buffers[stream]
     close_reason = buffer.close_reason or "failed"
     details = await Steps(call, asked).load_failure() if close_reason == "failed" else {}
     outcome = outcome_of(details | {"closeReason": close_reason})
-    try:
-        return await store_record(log, LoadedTurn(asked, buffer.values, outcome, buffer.attempt))
-    except HoldfastError as error:
-        if not is_refusal(error) or not buffer.offset:
-            raise
-        fork = {"content-type": None, "stream-forked-from": stream_path(stream), "stream-fork-offset": buffer.offset}
-        close = {"stream-closed": "true", "stream-close-reason": close_reason}
-        substitute = Target(call.transport, stream + SUBSTITUTE, JSON)
-        await substitute.create(None, None, {**fork, **close, **lifetime_of(log, _CENTURY)})
-        if on_refusal and error.code != "stream_closed":
-            on_refusal(error)
-        return {"closeReason": close_reason}
+    return await store_ending(log, LoadedTurn(asked, buffer.values, outcome, buffer.attempt, buffer), on_refusal)

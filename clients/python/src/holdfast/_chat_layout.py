@@ -76,6 +76,11 @@ def buffer_of(chat: str, asked: Asked) -> str:
     return _buffer_name(chat, asked.id, asked.token)
 
 
+def streams_of(chat: str, asked: Asked) -> list[str]:
+    """The buffer, and the streams that are named after it."""
+    return [buffer_of(chat, asked) + suffix for suffix in ("", STEPS, SUBSTITUTE)]
+
+
 def early_stop_of(chat: str, id: str) -> str:
     """Exists if a stop has arrived before its question."""
     return f"{answers_of(chat)}{id}.stop"

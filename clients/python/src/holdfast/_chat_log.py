@@ -8,14 +8,14 @@ from . import _json
 from ._call import Call
 from ._chat_layout import Asked, asked_in, is_record, title_in
 from ._chat_values import WHITE_SPACE, is_blank
-from ._chat_writes import ChatCall
+from ._chat_writes import LINEARIZABLE, ChatCall
 from ._errors import DELETED, HoldfastError
 from ._runtime import Coro, T
 from ._wire import AS_MESSAGES, Message, byte_offset, incarnation_of, messages_of, stream_path
 
 # A turn has two messages. The rest is for titles, and for records that follow later questions.
 _SLACK = 4
-MAX_PAGE = 1024
+_MAX_PAGE = 1024
 _TITLE_CHARACTERS = 100
 # Each restart needs another deletion during the operation.
 _MAX_RESTARTS = 3
@@ -37,6 +37,7 @@ class ChatLog:
         """Those of the last read."""
         self._start: str | None = None
         """The start of this part, unless nothing precedes it."""
+        self._earliest = 0
         self._page_size = 16
         self._title: str | None = None
         self._records: dict[tuple[str, str], Message] = {}
@@ -46,7 +47,7 @@ class ChatLog:
         """Reads about this many turns, up to the tail or to `before`."""
         log = cls(call)
         try:
-            messages = await log._read(tail=min(2 * turns + _SLACK, MAX_PAGE) if turns else 1, before=before)
+            messages = await log._read(tail=min(2 * turns + _SLACK, _MAX_PAGE) if turns else 1, before=before)
         except HoldfastError as error:
             # A page before trimmed data is empty.
             if error.code not in ("offset_trimmed", *DELETED):
@@ -57,6 +58,12 @@ class ChatLog:
         log._prepend(messages)
         return log
 
+    @classmethod
+    async def whole(cls, call: ChatCall) -> "ChatLog":
+        log = await cls.open(call, _MAX_PAGE)
+        await log.extend_until(lambda: False)
+        return log
+
     @property
     def has_older(self) -> bool:
         return self._start is not None
@@ -65,10 +72,6 @@ class ChatLog:
     def is_trimmed(self) -> bool:
         """Whether the chat has lost its beginning."""
         return self._earliest > 0
-
-    @property
-    def _earliest(self) -> int:
-        return byte_offset(self.headers.get("stream-earliest-offset", "0"))
 
     def owns(self, asked: Asked) -> bool:
         """Whether the question is of this incarnation."""
@@ -106,6 +109,7 @@ class ChatLog:
             if error.code != "offset_trimmed":
                 raise
             self.next = error.headers["stream-earliest-offset"]
+            self._earliest = byte_offset(self.next)
             self.is_behind = True
         else:
             self.append(messages)
@@ -116,6 +120,16 @@ class ChatLog:
         await self.read_newer()
         while self.is_behind:
             await self.read_newer()
+
+    async def exists(self) -> bool:
+        """Reads up to the tail."""
+        try:
+            await self.refresh()
+        except HoldfastError as error:
+            if error.code not in DELETED:
+                raise
+            return False
+        return True
 
     async def extend_until(self, holds: Callable[[], object]) -> None:
         """Reads older pages until the condition holds, or there is none."""
@@ -128,7 +142,7 @@ class ChatLog:
                 self._start = None
             else:
                 self._prepend(messages)
-                self._page_size = min(2 * self._page_size, MAX_PAGE)
+                self._page_size = min(2 * self._page_size, _MAX_PAGE)
 
     async def find_last(self, matches: Callable[[Asked], bool]) -> Asked | None:
         def find() -> Asked | None:
@@ -187,8 +201,10 @@ class ChatLog:
         self._start = start if byte_offset(start) > self._earliest else None
 
     async def _read(self, **bounds: object) -> list[Message]:
-        response = await self.call.transport.send(Call("GET", stream_path(self.call.chat), {**bounds, **AS_MESSAGES}))
+        query = {**bounds, **AS_MESSAGES, **LINEARIZABLE}
+        response = await self.call.transport.send(Call("GET", stream_path(self.call.chat), query))
         self.headers = response.headers
+        self._earliest = byte_offset(self.headers.get("stream-earliest-offset", "0"))
         return messages_of(_json.parse(response.content))
 
 

@@ -5,17 +5,19 @@ import hashlib
 import inspect
 import threading
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
 from . import _json
+from ._chat_buffers import load_buffers
 from ._chat_layout import STEPS, Asked, buffer_of, fields_of
+from ._chat_log import ChatLog
+from ._chat_turns import load_turn
 from ._chat_values import canonical_json
-from ._chat_writes import SCRATCH_TTL, ChatCall, append_value
-from ._errors import DELETED, HoldfastError, require
+from ._chat_writes import SCRATCH_TTL, ChatCall, append_value, delete_streams
+from ._errors import HoldfastError, require
 from ._job import Job
-from ._loops import read_all
-from ._reader import Reader
 from ._runtime import Coro, application_loop, call_back, log, run_async, run_blocking, running_loop, spawn, until
 from ._tool_results import ToolResult
 from ._wire import encode
@@ -44,6 +46,7 @@ class _StepFailed(Exception):
 class Steps:
     def __init__(self, call: ChatCall, asked: Asked) -> None:
         self._call = call
+        self._asked = asked
         self._buffer = buffer_of(call.chat, asked)
         self.stream = self._buffer + STEPS
         self.is_interrupted = False
@@ -79,6 +82,11 @@ class Steps:
 
         return once
 
+    def begin_output(self) -> None:
+        """The calls so far were not those of tools, so they must not protect a tool that has the same result."""
+        with self._lock:
+            self._unclaimed.clear()
+
     def protects(self, result: ToolResult) -> bool:
         """Whether the result of a tool is that of a call of `once()`. Each call protects one tool."""
         try:
@@ -89,12 +97,12 @@ class Steps:
             return False
         return True
 
-    async def store_failure(self, **details: object) -> None:
+    async def store_failure(self, details: dict[str, Any]) -> None:
         await self._store({"failure": details})
 
     async def load_failure(self) -> dict[str, Any]:
         entries = await self._load()
-        return next((fields_of(entry["failure"]) for entry in reversed(entries) if entry.get("failure")), {})
+        return next((fields_of(entry["failure"]) for entry in reversed(entries) if "failure" in entry), {})
 
     async def end(self) -> None:
         """Precedes the deletion of the stream, which a step that finishes later must not create again."""
@@ -155,7 +163,18 @@ class Steps:
         json = encode(result, as_json=True)
         # An error here would tell the model that the step has failed.
         is_stored = await self._store({"key": key, "result": result})
+        if is_stored and self.is_interrupted:
+            # The TTL covers a failure.
+            with suppress(HoldfastError):
+                await self._remove_if_ended()
         return json, is_stored
+
+    async def _remove_if_ended(self) -> None:
+        """The job may have ended while a step of this attempt was running, and nothing else would remove its result."""
+        chat = ChatLog(self._call, self._asked.next)
+        turn = await load_turn(chat, self._asked) if await chat.exists() else None
+        if not turn or turn.outcome:
+            await delete_streams(self._call, [self.stream])
 
     async def _store(self, entry: dict[str, Any]) -> bool:
         """Returns whether the entry is known to be stored. A cancellation does not end the write."""
@@ -176,13 +195,8 @@ class Steps:
         return await asyncio.shield(write)
 
     async def _load(self) -> list[dict[str, Any]]:
-        try:
-            messages = await read_all(Reader(self._call.transport, [self.stream], None, None, live=False), self.stream)
-        except HoldfastError as error:
-            if error.code not in DELETED:
-                raise
-            return []
-        return [fields_of(message.value) for message in messages]
+        buffers = await load_buffers(self._call.transport, [self.stream])
+        return [fields_of(value) for value in buffers[self.stream].values]
 
 
 async def _call_step(step: Callable[..., object], idempotency_key: str, abandoned: asyncio.Event) -> object:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -11,7 +11,7 @@ from ._chat_log import ChatLog
 from ._chat_turns import LoadedTurn, is_ending, load_turn, recorded_turn
 from ._chat_values import rest_of, size_of
 from ._chat_writes import ChatCall
-from ._errors import HoldfastError
+from ._errors import DELETED, HoldfastError
 from ._loops import AsyncHistory
 from ._runtime import spawn
 from ._transport import operation
@@ -20,9 +20,9 @@ from ._wire import byte_offset, incarnation_of
 OpenHistory = Callable[..., AsyncHistory]
 """Unlike `follow()`, `history()` shares its connection with the client's other readers."""
 
-# Neither a trim of the question nor a substitute causes an event for a reader, so it must poll.
+# A trim of the question, a substitute and the deletion of a closed chat cause no event, so a reader must poll.
 _FIRST_POLL = 0.5
-_MAX_POLL = 5
+_MAX_POLL = 5.0
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,6 @@ class TurnFollower:
             return
         if turn.attempt and turn.values and turn.buffer.offset:
             update = self._rest_of(turn)
-            # A local read may be behind the reader.
             if update.discard or update.values:
                 self._progress = Progress(turn.buffer.offset, size_of(turn.values))
                 yield replace(update, progress=self._progress)
@@ -146,7 +145,7 @@ class TurnFollower:
                 if turn := recorded_turn(log, asked):
                     return turn
         # The chat is closed, and its answers continue.
-        return await asyncio.Future[None]()
+        return await asyncio.Future[LoadedTurn]()
 
     async def _poll_ending(self) -> LoadedTurn | None:
         pause = _FIRST_POLL
@@ -158,10 +157,13 @@ class TurnFollower:
                 pause = _FIRST_POLL
                 continue
             pause = min(2 * pause, _MAX_POLL)
-            # A reader outlasts an outage, and its loops report the errors that are permanent.
-            with suppress(HoldfastError):
+            try:
                 if ended := await self._find_ending():
                     return ended
+            except HoldfastError as error:
+                # A reader outlasts an outage, and its loops report the errors that are permanent.
+                if error.code in DELETED:
+                    return None
 
     @operation
     async def _find_ending(self) -> LoadedTurn | None:

@@ -41,6 +41,11 @@ def as_delta(value: Any) -> dict[str, Any] | None:
     return fields if isinstance(fields.setdefault("delta", text), str) else None
 
 
+def _with_text(chunk: dict[str, Any], text: str) -> dict[str, Any]:
+    """The delta with another text, in the field that it has for that."""
+    return chunk | {"delta" if "delta" in chunk else "text": text}
+
+
 def text_of_value(value: object) -> str:
     if isinstance(value, str):
         return value
@@ -120,9 +125,9 @@ def join_deltas(values: list[Any]) -> list[Any]:
         elif kind is str:
             joined.append(_join(run))
         else:
-            deltas = list(filter(None, map(as_delta, run)))
-            fields = {name: field for delta in deltas for name, field in delta.items()}
-            joined.append(fields | {"delta": _join([delta["delta"] for delta in deltas])})
+            fields = {name: field for chunk in run for name, field in chunk.items()}
+            texts = [delta["delta"] for delta in map(as_delta, run) if delta]
+            joined.append(_with_text(fields, _join(texts)))
     return joined
 
 
@@ -155,7 +160,7 @@ def rest_of(values: list[Any], size: int) -> list[Any]:
             delta = as_delta(value)
             units = _units_of(delta["delta"] if delta else value)
             rest = _text_of_units(units[2 * remaining :])
-            return [delta | {"delta": rest} if delta else rest, *values[index + 1 :]]
+            return [_with_text(value, rest) if delta else rest, *values[index + 1 :]]
         remaining -= _size_of_value(value)
     return []
 

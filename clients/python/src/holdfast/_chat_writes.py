@@ -16,6 +16,8 @@ from ._writes import Append, Ending, Target, producer_of
 
 # Whatever serves an open question is removed after this time without use, also if its chat and its worker are gone.
 SCRATCH_TTL = 7 * 86_400
+# A stale read could end an answer wrongly, so the node's default does not apply.
+LINEARIZABLE = {"consistency": "linearizable"}
 _MAX_DELETIONS_IN_FLIGHT = 256
 
 
@@ -71,14 +73,21 @@ async def delete_streams(call: ChatCall, streams: list[str], incarnation: str | 
 
 async def incarnation_of_stream(call: ChatCall, stream: str) -> str | None:
     """`None` if the stream does not exist."""
+    query = {"offset": "now", **QUALIFIED, **LINEARIZABLE}
     try:
         # The error response to a HEAD request has no code, and cannot be told from that of a proxy.
-        tail = await call.transport.send(Call("GET", stream_path(stream), {"offset": "now", **QUALIFIED}))
+        tail = await call.transport.send(Call("GET", stream_path(stream), query))
     except HoldfastError as error:
         if error.code not in DELETED:
             raise
         return None
     return incarnation_of(tail.headers["stream-next-offset"])
+
+
+def is_denial(error: HoldfastError) -> bool:
+    """Whether a permission is missing. A client without an access token gets 401 for that."""
+    is_anonymous = error.status == 401 and "invalid_token" not in error.headers.get("www-authenticate", "")
+    return error.code == "forbidden" or is_anonymous
 
 
 async def run_all(coroutines: Iterable[Coro[Any]]) -> list[Any]:

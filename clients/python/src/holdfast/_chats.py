@@ -7,7 +7,7 @@ from urllib.parse import quote
 from ._chat_layout import answers_of, bucket_of
 from ._chat_log import ChatLog, despite_deletion
 from ._chat_turns import LAST, require_count
-from ._chat_writes import ChatCall, delete_streams, run_all
+from ._chat_writes import LINEARIZABLE, ChatCall, delete_streams, run_all
 from ._listing import list_all
 from ._transport import Transport, operation
 from ._wire import is_json
@@ -44,7 +44,7 @@ class AsyncChats:
     async def list(self, *, limit: int = LAST, after: str | None = None) -> list[ListedChat]:
         """The chats, latest activity first. `after` is the `cursor` of a chat, which the result then follows."""
         require_count("limit", limit)
-        entries = await list_all(self._transport, f"{self.name}/")
+        entries = await list_all(self._transport, f"{self.name}/", **LINEARIZABLE)
         times = {name: entry["last_write_at_ms"] for name, entry in entries.items() if is_json(entry["content_type"])}
         ordered = sorted((_cursor_of(name, time_ms), name) for name, time_ms in times.items())
         cursors = dict([(name, cursor) for cursor, name in ordered if cursor > (after or "")][:limit])
@@ -66,9 +66,9 @@ class AsyncChats:
         """Deletes the chats with all their answers, and a chat that has this name itself."""
         call = ChatCall(self._transport, self.name)
         # The chats go first, so that no worker begins another answer.
-        chats = await list_all(self._transport, f"{self.name}/")
+        chats = await list_all(self._transport, f"{self.name}/", **LINEARIZABLE)
         await delete_streams(call, [self.name, *chats])
-        answers = await list_all(self._transport, answers_of(self.name))
+        answers = await list_all(self._transport, answers_of(self.name), **LINEARIZABLE)
         await delete_streams(call, [*answers])
 
 

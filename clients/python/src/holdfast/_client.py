@@ -166,11 +166,15 @@ class AsyncHoldfast(Client):
             return await self._respond(response, job, max_attempts, retry_after_tools)
 
     @operation
-    async def _respond(self, response: Response, job: Job | None, max_attempts: int | None, retry_after_tools: bool) -> Ending:
+    async def _respond(
+        self, response: Response, job: Job | None, max_attempts: int | None, retry_after_tools: bool
+    ) -> Ending:
         # The first call in a forked process has just reset the access token.
         response.target.author = self._transport.author()
         try:
-            attempt = SingleAttempt(response) if job is None else JobAttempt(response, job, max_attempts, retry_after_tools)
+            attempt = (
+                SingleAttempt(response) if job is None else JobAttempt(response, job, max_attempts, retry_after_tools)
+            )
             return await attempt.run()
         finally:
             await response.release()
@@ -346,7 +350,7 @@ class AsyncHoldfast(Client):
 
     @operation
     async def _list(self, prefix: str, after: str | None) -> tuple[dict[str, Any], str | None]:
-        return await list_page(self._transport, prefix, after)
+        return await list_page(self._transport, prefix, after=after)
 
     @operation
     async def reset_token(self) -> None:

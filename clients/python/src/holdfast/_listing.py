@@ -8,11 +8,11 @@ from ._transport import Transport
 from ._wire import segment
 
 
-async def list_page(transport: Transport, prefix: str, after: str | None) -> tuple[dict[str, Any], str | None]:
+async def list_page(transport: Transport, prefix: str, **query: object) -> tuple[dict[str, Any], str | None]:
     """Returns the entries by the name of their stream, and the cursor of the next page if there is one."""
     bucket, _, start = prefix.partition("/")
     try:
-        response = await transport.send(Call("GET", f"/{segment(bucket)}/streams", {"prefix": start, "after": after}))
+        response = await transport.send(Call("GET", f"/{segment(bucket)}/streams", {"prefix": start, **query}))
     except NotFound as error:
         if error.code != "bucket_not_found":
             raise
@@ -22,9 +22,9 @@ async def list_page(transport: Transport, prefix: str, after: str | None) -> tup
     return entries, page["next_cursor"] if page["has_more"] else None
 
 
-async def list_all(transport: Transport, prefix: str) -> dict[str, Any]:
-    entries, cursor = await list_page(transport, prefix, None)
+async def list_all(transport: Transport, prefix: str, **query: object) -> dict[str, Any]:
+    entries, cursor = await list_page(transport, prefix, **query)
     while cursor:
-        page, cursor = await list_page(transport, prefix, cursor)
+        page, cursor = await list_page(transport, prefix, after=cursor, **query)
         entries |= page
     return entries
