@@ -1,36 +1,17 @@
-// The transport for `useChat`, judged by the state of the SDK's `AbstractChat`, on which the hook is built.
-// ci/suites/next-chat tests the hook itself, with processes that are killed.
+// The transport for `useChat` through attempts, outages and stops, judged by the SDK's `Chat`, on which the hook is built.
+// ci/suites/next-chat tests the hook in a browser, with processes that are killed.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { FailResponse, Holdfast } from "@holdfast/client";
-import { loadChat, serveChat, uiMessagesOf } from "@holdfast/client/ai-sdk";
-import { AbstractChat, readUIMessageStream, stepCountIs, streamText, tool } from "ai";
+import { FailResponse } from "@holdfast/client";
+import { uiMessagesOf } from "@holdfast/client/ai-sdk";
+import { isStepCount, streamText, tool } from "ai";
 import { readUIMessageStream as readWithVersion6 } from "ai-6";
 import { MockLanguageModelV4 } from "ai/test";
 import { z } from "zod";
 
-const holdfast = new Holdfast({ urls: process.env.URL });
-/** The timeout only ends a test that hangs. */
-const TOGETHER = { concurrency: true, timeout: 120_000 };
-const ROUTE = "http://application.invalid/chat";
-
-async function until(condition) {
-  for (const deadline = performance.now() + 60_000; performance.now() < deadline; await sleep(10)) {
-    const result = await condition();
-    if (result) return result;
-  }
-  throw new Error(`not true within a minute: ${condition}`);
-}
-
-/** A stream that the test writes. */
-function channel() {
-  let controller;
-  const stream = new ReadableStream({ start: (given) => void (controller = given) });
-  const send = (...values) => values.forEach((value) => controller.enqueue(value));
-  return { stream, send, close: () => controller.close(), throw: (error) => controller.error(error) };
-}
+import { actionOf, Application, buffering, channel, Page, ROUTE, TOGETHER, unavailable, until } from "./use-chat-application.mjs";
 
 function valueModel() {
   const output = channel();
@@ -54,7 +35,7 @@ function messageModel(messages, abortSignal) {
   };
   const model = new MockLanguageModelV4({ doStream: async () => ({ stream: steps[started++].stream }) });
   const look = tool({ inputSchema: z.object({ at: z.string() }), execute: ({ at }) => `saw ${at}` });
-  const result = streamText({ model, messages, abortSignal, tools: { look }, stopWhen: stepCountIs(5), onError() {} });
+  const result = streamText({ model, messages, abortSignal, tools: { look }, stopWhen: isStepCount(5), onError() {} });
   const messageMetadata = ({ part }) => (part.type === "finish" ? { model: "mock" } : undefined);
   const options = { originalMessages: [], generateMessageId: () => crypto.randomUUID(), messageMetadata, onError: () => "Try later." };
   const thrown = Promise.withResolvers();
@@ -87,55 +68,23 @@ const FORMS = {
   values: { contentType: "application/json", createModel: valueModel },
 };
 
-/** One chat with its worker and its route. */
-class Application {
-  name = `use-chat-${crypto.randomUUID()}/ann`;
-  chat = holdfast.chat(this.name);
-  /** Replace it to inject a fault between the page and `serve`. */
-  network = (request, serve) => serve(request);
-  #calls = [];
-  #connections = new Set();
-  #pages = [];
+/** An application whose model does what the test says. */
+class Scripted extends Application {
+  routeOptions = { maxQuestionBytes: 100 };
 
   constructor(test, { contentType, createModel }, options) {
-    const shutdown = new AbortController();
+    const calls = [];
     const generate = (messages, signal) => {
-      const call = { ...createModel(messages, signal), messages, signal };
-      this.#calls.push(call);
-      return call.output;
+      const model = createModel(messages, signal);
+      const answer = (text) => {
+        model.say(text);
+        model.finish();
+      };
+      calls.push({ ...model, answer, messages, signal });
+      return model.output;
     };
-    const worker = holdfast.answer(this.name.replace("ann", "*"), generate, { contentType, signal: shutdown.signal, onError() {}, ...options });
-    test.after(async () => {
-      shutdown.abort();
-      for (const page of this.#pages) await page.stop();
-      for (const { id } of await this.chat.read()) await this.chat.stop(id);
-      await worker;
-    });
-  }
-
-  nextCall() {
-    return until(() => this.#calls.shift());
-  }
-
-  /** Ends the responses that are being sent. */
-  disconnect() {
-    for (const connection of this.#connections) connection.abort();
-  }
-
-  fetch = (url, init) => {
-    const connection = new AbortController();
-    this.#connections.add(connection);
-    init.signal?.addEventListener("abort", () => connection.abort());
-    const request = new Request(url, { ...init, signal: connection.signal });
-    return this.network(request, (request) => serveChat(holdfast, this.name, request, { maxQuestionBytes: 100 }));
-  };
-
-  /** Does what `useChat` does with `resume: true`. */
-  async open(options) {
-    const page = new Page(await loadChat(ROUTE, { readUIMessageStream, fetch: this.fetch, ...options }));
-    this.#pages.push(page);
-    page.resumed = page.resumeStream();
-    return page;
+    super(test, generate, { contentType, ...options });
+    this.nextCall = () => until(() => calls.shift());
   }
 
   async ask(text, options) {
@@ -146,44 +95,24 @@ class Application {
   }
 }
 
-class Page extends AbstractChat {
-  constructor({ messages, transport }) {
-    const state = {
-      status: "ready",
-      messages,
-      pushMessage: (message) => void (state.messages = [...state.messages, structuredClone(message)]),
-      replaceMessage: (index, message) => void (state.messages = state.messages.with(index, structuredClone(message))),
-      snapshot: structuredClone,
-    };
-    super({ state, transport });
-    this.stopAnswer = transport.stop;
+/** Passes a body on in pieces, with a pause before each. */
+async function slowly(response, pieces, pauseMs, signal) {
+  const bytes = await response.bytes();
+  const size = Math.ceil(bytes.length / pieces);
+  async function* body() {
+    for (let start = 0; start < bytes.length; start += size) {
+      yield bytes.subarray(start, start + size);
+      await sleep(pauseMs, undefined, { signal });
+    }
   }
-
-  /** One string per message. */
-  get shown() {
-    const show = ({ type, text, data, output }) => text ?? `[${type === "data-ending" ? data.closeReason : output ?? type}]`;
-    return this.messages.map(({ parts }) => parts.map(show).join(""));
-  }
-
-  async shows(...expected) {
-    await until(() => this.shown.join("\n") === expected.join("\n")).catch(() => {});
-    assert.deepEqual(this.shown, expected);
-  }
-
-  async ends(status, ...expected) {
-    await this.shows(...expected);
-    await Promise.all([this.sent, this.resumed]);
-    assert.deepEqual([this.status, ...this.shown], [status, ...expected], this.error);
-  }
+  return new Response(ReadableStream.from(body()), response);
 }
-
-const unavailable = async () => new Response("Bad Gateway", { status: 502 });
 
 describe("useChat", TOGETHER, () => {
   for (const form of ["text", "messages"]) {
     describe(form, TOGETHER, () => {
       it("loads earlier turns and resumes after a reload, and an unmount does not stop the answer", async (test) => {
-        const application = new Application(test, FORMS[form]);
+        const application = new Scripted(test, FORMS[form]);
         const { page, call } = await application.ask("First?");
         call.say("Grüße 👋");
         call.finish();
@@ -206,7 +135,7 @@ describe("useChat", TOGETHER, () => {
       });
 
       it("continues after broken connections, and learns of an attempt that began meanwhile", async (test) => {
-        const application = new Application(test, FORMS[form]);
+        const application = new Scripted(test, FORMS[form]);
         const { page, call } = await application.ask("Why?");
         call.say("One ");
         await page.shows("Why?", "One ");
@@ -229,7 +158,7 @@ describe("useChat", TOGETHER, () => {
       });
 
       it("shows only the new attempt, also in a page that has resumed", async (test) => {
-        const application = new Application(test, FORMS[form]);
+        const application = new Scripted(test, FORMS[form], { retryAfterTools: true });
         const { page, call } = await application.ask("Why?");
         call.say("Before ");
         call.look?.("sky");
@@ -245,19 +174,19 @@ describe("useChat", TOGETHER, () => {
       });
 
       it("stops the model, and keeps the text", async (test) => {
-        const application = new Application(test, FORMS[form]);
+        const application = new Scripted(test, FORMS[form]);
         const { page, call } = await application.ask("Why?");
         call.say("One");
         await page.shows("Why?", "One");
-        await page.stopAnswer();
+        await page.transport.stop();
         await page.ends("ready", "Why?", "One[cancelled]");
-        assert.equal(page.lastMessage.parts[0].state, "done");
+        assert.equal(page.lastMessage.parts.find(({ text }) => text).state, "done");
         await until(() => call.signal.aborted);
         await (await application.open()).ends("ready", "Why?", "One[cancelled]");
       });
 
       it("shows the failure of the last attempt as an error, also after a reload", async (test) => {
-        const application = new Application(test, FORMS[form], { maxAttempts: 1 });
+        const application = new Scripted(test, FORMS[form], { maxAttempts: 1 });
         const { page, call } = await application.ask("Why?");
         call.say("One");
         await page.shows("Why?", "One");
@@ -269,7 +198,7 @@ describe("useChat", TOGETHER, () => {
       });
 
       it("shows a string of FailResponse after the output", async (test) => {
-        const application = new Application(test, FORMS[form]);
+        const application = new Scripted(test, FORMS[form]);
         const { page, call } = await application.ask("Why?");
         call.say("One");
         await page.shows("Why?", "One");
@@ -277,15 +206,15 @@ describe("useChat", TOGETHER, () => {
         const failed = form === "text" ? "One\n\nNo credit.[failed]" : "OneNo credit.[failed]";
         await page.ends("error", "Why?", failed);
         page.sent = page.sendMessage({ text: "And now?" });
-        (await application.nextCall()).finish();
-        await page.ends("ready", "Why?", failed, "And now?", "[complete]");
+        (await application.nextCall()).answer("Yes");
+        await page.ends("ready", "Why?", failed, "And now?", "Yes[complete]");
         await (await application.open()).ends("ready", ...page.shown);
       });
     });
   }
 
   it("keeps the tool calls of all steps and the metadata", async (test) => {
-    const application = new Application(test, FORMS.messages);
+    const application = new Scripted(test, FORMS.messages);
     const { page, call } = await application.ask("Why?");
     call.look("sky");
     call.look("sea");
@@ -297,7 +226,7 @@ describe("useChat", TOGETHER, () => {
   });
 
   it("retracts only the last step at the model's own reset, and loads strings among chunks", async (test) => {
-    const application = new Application(test, FORMS.values);
+    const application = new Scripted(test, FORMS.values);
     const { page, call } = await application.ask("Why?");
     const text = (delta) => [{ type: "text-start", id: "0" }, { type: "text-delta", id: "0", delta }, { type: "text-end", id: "0" }];
     call.say("Zero ", { type: "start-step" }, ...text("one "), { type: "finish-step" });
@@ -308,7 +237,7 @@ describe("useChat", TOGETHER, () => {
   });
 
   it("keeps the deltas of parts apart that are written at the same time", async (test) => {
-    const application = new Application(test, FORMS.values);
+    const application = new Scripted(test, FORMS.values);
     const { page, call } = await application.ask("Why?");
     call.say({ type: "reasoning-start", id: "0" }, { type: "text-start", id: "0" }, { type: "text-start", id: "1" });
     const deltas = [["reasoning", "0", "a"], ["text", "0", "c"], ["text", "0", "d"], ["text", "1", "e"], ["reasoning", "0", "b"]];
@@ -319,10 +248,11 @@ describe("useChat", TOGETHER, () => {
   });
 
   it("shows the text of fullStream, and of parts that lack their start", async (test) => {
-    const application = new Application(test, FORMS.values);
+    const application = new Scripted(test, FORMS.values);
     const { page, call } = await application.ask("Why?");
     call.say({ type: "text-start", id: "0" }, { type: "text-delta", id: "0", text: "a" }, { type: "text-delta", id: "0", text: "b" });
     call.say({ type: "tool-input-start", id: "call", toolName: "look" });
+    call.say({ type: "tool-input-delta", toolCallId: "call", inputTextDelta: "{" }, { type: "tool-approval-response", approvalId: "a" });
     call.say({ type: "text-end", id: "1" }, { type: "text-delta", id: "2", delta: "c" });
     call.finish();
     await page.ends("ready", "Why?", "ab[data-value]c[complete]");
@@ -330,7 +260,7 @@ describe("useChat", TOGETHER, () => {
   });
 
   it("takes the message of the error from an error chunk of FailResponse", async (test) => {
-    const application = new Application(test, FORMS.values);
+    const application = new Scripted(test, FORMS.values);
     const { page, call } = await application.ask("Why?");
     call.say("One", null);
     await page.shows("Why?", "One[data-value]");
@@ -343,10 +273,10 @@ describe("useChat", TOGETHER, () => {
   });
 
   it("stores a question once whose response was lost, and replaces a silent connection", async (test) => {
-    const application = new Application(test, FORMS.text);
+    const application = new Scripted(test, FORMS.text);
     const faults = new Set(["ask", "answer"]);
     application.network = async (request, serve) => {
-      const [action] = new URL(request.url).searchParams.keys();
+      const action = actionOf(request);
       if (!faults.delete(action)) return serve(request);
       if (action === "ask") return serve(request).then(unavailable);
       const silent = channel();
@@ -361,20 +291,20 @@ describe("useChat", TOGETHER, () => {
   });
 
   it("resumes several answers, of which one ends between the loading and the resumption", async (test) => {
-    const application = new Application(test, FORMS.text);
+    const application = new Scripted(test, FORMS.text);
     for (const id of ["a", "b", "c"]) await application.chat.ask(id, `${id}?`);
-    const page = new Page(await loadChat(ROUTE, { readUIMessageStream, fetch: application.fetch }));
+    const page = new Page(await application.load());
     (await application.nextCall()).throw(new FailResponse("No."));
     const second = await application.nextCall();
     second.say("Two");
     page.resumed = page.resumeStream();
     await page.shows("a?", "No.[failed]", "b?", "Two", "c?", "");
-    await page.stopAnswer();
+    await page.transport.stop();
     await page.ends("ready", "a?", "No.[failed]", "b?", "Two[cancelled]", "c?", "[cancelled]");
   });
 
   it("reports a lasting outage, after which regenerate() sends the question", async (test) => {
-    const application = new Application(test, FORMS.text);
+    const application = new Scripted(test, FORMS.text);
     const page = await application.open({ retryMs: 1 });
     await page.resumed;
     const { network } = application;
@@ -383,13 +313,13 @@ describe("useChat", TOGETHER, () => {
     assert.deepEqual([page.status, page.error.message], ["error", "network error: status 502"]);
     application.network = network;
     page.sent = page.regenerate();
-    (await application.nextCall()).finish();
-    await page.ends("ready", "Why?", "[complete]");
+    (await application.nextCall()).answer("Yes");
+    await page.ends("ready", "Why?", "Yes[complete]");
   });
 
   for (const isRemoved of [false, true]) {
     it(`${isRemoved ? "omits a removed" : "first sends a"} question that has failed before the next`, async (test) => {
-      const application = new Application(test, { ...FORMS.text, createModel: echoModel });
+      const application = new Scripted(test, { ...FORMS.text, createModel: echoModel });
       const page = await application.open({ retryMs: 1 });
       await page.resumed;
       const { network } = application;
@@ -406,7 +336,7 @@ describe("useChat", TOGETHER, () => {
   }
 
   it("does not let a question overtake one that is being repeated", async (test) => {
-    const application = new Application(test, { ...FORMS.text, createModel: echoModel });
+    const application = new Scripted(test, { ...FORMS.text, createModel: echoModel });
     const page = await application.open();
     await page.resumed;
     const { network } = application;
@@ -423,41 +353,115 @@ describe("useChat", TOGETHER, () => {
     const stored = ["a", "a[complete]", "b", "a a b[complete]"];
     await (await application.open()).ends("ready", ...stored);
     assert.deepEqual(page.shown.toSorted(), stored.toSorted());
+    // The first answer is now the last message, but the next question follows both.
+    await page.sendMessage({ text: "c" });
+    assert.equal(page.shown.at(-1), "a a b a a b c[complete]");
   });
 
-  it("fails clearly for what a chat cannot store", async (test) => {
-    const application = new Application(test, FORMS.text);
+  it("stores the question of a page that unmounts during its request, and stops it for the next", async (test) => {
+    const application = new Scripted(test, FORMS.text);
+    const page = await application.open();
+    const { network } = application;
+    application.network = async (request, serve) => {
+      application.network = network;
+      await page.stop();
+      request.signal.throwIfAborted();
+      return serve(request);
+    };
+    await page.sendMessage({ text: "a" });
+    const first = await application.nextCall();
+    page.sent = page.sendMessage({ text: "b" });
+    (await application.nextCall()).answer("B");
+    await page.ends("ready", "a", "b", "B[complete]");
+    await until(() => first.signal.aborted);
+  });
+
+  it("waits for a slow download and a slow upload", async (test) => {
+    const application = new Scripted(test, FORMS.text);
+    const requests = [];
+    application.network = async (request, serve) => {
+      requests.push(actionOf(request));
+      if (request.method === "GET") return slowly(await serve(request), 12, 250, request.signal);
+      await sleep(3000, undefined, { signal: request.signal });
+      return serve(request);
+    };
+    const page = await application.open({ timeoutMs: 2500 });
+    const file = { type: "file", mediaType: "text/plain", url: `data:,${"a".repeat(200_000)}` };
+    page.sent = page.sendMessage({ text: "Why?", files: [file] });
+    (await application.nextCall()).answer("Yes");
+    await page.ends("ready", "[file]Why?", "Yes[complete]");
+    // A busy machine may add a poll for the answer.
+    assert.deepEqual(requests.filter((action) => action !== "answer"), [undefined, "ask"]);
+  });
+
+  it("polls through a host that buffers whole responses, also across attempts", async (test) => {
+    const application = new Scripted(test, FORMS.text);
+    application.network = buffering;
     const { page, call } = await application.ask("Why?");
-    call.finish();
-    await page.ends("ready", "Why?", "[complete]");
-    const file = { type: "file", mediaType: "text/plain", url: "data:,a" };
-    for (const [send, message] of [
-      [() => page.sendMessage(), /only a user's message/],
-      [() => page.regenerate(), /cannot be regenerated/],
-      [() => page.sendMessage({ text: "How?", messageId: page.messages[0].id }), /or edited/],
-      [() => page.sendMessage({ text: "This?", files: [file] }), /only text/],
-      [() => page.sendMessage({ text: "This?" }, { body: { model: "large" } }), /no headers or body/],
-      [() => page.sendMessage({ text: "é".repeat(51) }), /longer than 100 bytes/],
-      [() => page.sendMessage({ id: "a/b", parts: [{ type: "text", text: "This?" }] }), /the id of a question/],
+    call.say("One ");
+    await page.shows("Why?", "One ");
+    call.say("two");
+    await page.shows("Why?", "One two");
+    call.fail();
+    const retry = await application.nextCall();
+    retry.say("New ");
+    await page.shows("Why?", "New ");
+    retry.answer("one");
+    await page.ends("ready", "Why?", "New one[complete]");
+  });
+
+  it("shows a rejection, and omits that question from the chat", async (test) => {
+    const application = new Scripted(test, { ...FORMS.text, createModel: echoModel });
+    const page = await application.open();
+    for (const [message, error] of [
+      [undefined, /neither the user's nor an answer/],
+      [{ text: "é".repeat(51) }, /longer than 100 bytes/],
+      [{ parts: [{ type: "reasoning", text: "Hm." }] }, /has parts with text, files and data/],
     ]) {
-      await send();
-      assert.equal(page.status, "error");
-      assert.match(page.error.message, message);
+      await page.sendMessage(message);
+      assert.match(page.error.message, error);
     }
     await page.resumeStream();
     assert.equal(page.status, "ready");
-    assert.deepEqual((await application.chat.read()).map(({ prompt }) => prompt), ["Why?"]);
+    await page.sendMessage({ id: "not/an/id", parts: [{ type: "text", text: "a" }] });
+    await (await application.open()).ends("ready", "a", "a[complete]");
   });
 
-  it("rejects a write by GET or POST, a sign-in page, and version 6 of the SDK", async () => {
-    for (const method of ["GET", "POST"]) {
-      for (const action of ["ask", "stop"]) {
-        const response = await serveChat(holdfast, "use-chat/methods", new Request(`${ROUTE}?${action}=a`, { method }));
-        assert.equal(response.status, 405);
-      }
+  it("rejects bad requests without storing anything", async (test) => {
+    const application = new Scripted(test, { ...FORMS.text, createModel: echoModel });
+    application.routeOptions.maxRequestBytes = 1000;
+    const send = (method, query, body) =>
+      application.serve(new Request(`${ROUTE}?${query}`, { method, body: typeof body === "object" ? JSON.stringify(body) : body }));
+    assert.equal((await send("PUT", "ask=a", { input: "a" })).status, 204);
+    await until(async () => (await application.chat.read())[0].closeReason);
+    const approval = { toolCallId: "c", approved: true };
+    for (const [status, ...request] of [
+      ...["GET", "POST", "DELETE"].flatMap((method) => ["ask", "decide", "stop"].map((action) => [405, method, `${action}=b`])),
+      [405, "POST", ""],
+      [405, "DELETE", "answer=a"],
+      ...["before=x", "after=", "answer=a.b", "answer=a&cursor=1"].map((query) => [400, "GET", query]),
+      ...["ask=", "ask=..%2Fbob", "stop=a%2Fb", "decide=a.b"].map((query) => [400, "PUT", query, { input: "b", decisions: [] }]),
+      ...[undefined, "{", "null", {}, { input: 1 }, { input: { parts: [null] } }].map((body) => [400, "PUT", "ask=b", body]),
+      [400, "PUT", "ask=b", { input: { parts: [{ type: "file", mediaType: "text/plain", url: "relative" }] } }],
+      [400, "PUT", "ask=b", { input: "b", parent: 1 }],
+      ...[undefined, [null], [{ toolCallId: "c" }], [approval, approval]].map((decisions) => [400, "PUT", "decide=a", { decisions }]),
+      [409, "PUT", "ask=a", { input: "other" }],
+      [409, "PUT", "ask=b", { input: "b", parent: "unknown" }],
+      [409, "PUT", "decide=unknown", { decisions: [] }],
+      [409, "PUT", "decide=a", { decisions: [approval] }],
+      [413, "PUT", "ask=b", { input: { parts: [], body: "b".repeat(1000) } }],
+    ]) {
+      const response = await send(...request);
+      assert.equal(response.status, status, JSON.stringify(request));
+      assert.ok(!(await response.text()).includes(application.name), "the page learns the name of the stream");
     }
-    const fetch = async () => new Response("<h1>Sign in</h1>", { headers: { "content-type": "text/html" } });
-    await assert.rejects(loadChat(ROUTE, { readUIMessageStream, fetch }), /is not one of serveChat/);
-    await assert.rejects(loadChat(ROUTE, { readUIMessageStream: readWithVersion6, fetch }), /needs version 7/);
+    assert.deepEqual((await application.chat.read()).map(({ id }) => id), ["a"]);
+  });
+
+  it("rejects a sign-in page, and version 6 of the SDK", async (test) => {
+    const application = new Scripted(test, FORMS.text);
+    application.network = async () => new Response("<h1>Sign in</h1>", { headers: { "content-type": "text/html" } });
+    await assert.rejects(application.load(), /is not one of serveChat/);
+    await assert.rejects(application.load({ readUIMessageStream: readWithVersion6 }), /needs version 7/);
   });
 });
