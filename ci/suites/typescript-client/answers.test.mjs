@@ -101,6 +101,38 @@ describe("answers", TOGETHER, patient(() => {
       });
     }
 
+    const tool = { type: "tool-result", toolCallId: "1", output: "ordered" };
+    const overloaded = new Error("429");
+    for (const [id, parts, failure, respond, calls] of [
+      ["tool", [tool], overloaded, {}, 1],
+      ["tool-error", [{ type: "tool-error", toolCallId: "1" }], overloaded, {}, 1],
+      ["tool-preliminary", [{ ...tool, preliminary: true }], overloaded, {}, 2],
+      ["tool-idempotent", [tool], overloaded, { retryAfterTools: true }, 2],
+      ["status-400", [], Object.assign(new Error("invalid"), { status: 400 }), {}, 1],
+      ["status-429", [], Object.assign(new Error("limited"), { status: 429 }), {}, 2],
+    ]) {
+      it(`makes ${calls} attempts after an error (${id})`, async (test) => {
+        let called = 0;
+        const fullStream = [{ type: "text-delta", text: "part" }, ...parts, { type: "error", error: failure }];
+        const source = () => (++called === 1 ? { fullStream } : ["whole"]);
+        const { answer, errors, acknowledged } = await ask(test, id, source, { respond });
+        await acknowledged();
+        assert.deepEqual([await ending(answer), called, errors], [calls === 1 ? ["part", "failed"] : ["whole", "complete"], calls, [failure]]);
+      });
+    }
+
+    it("makes no attempt after a tool whose attempt has lost its lease", async (test) => {
+      let called = 0;
+      async function* fullStream({ generation }) {
+        yield* [{ type: "text-delta", text: "part" }, tool];
+        await subscription("DELETE", `tool-lease/wakes/${generation}`);
+        await never();
+      }
+      const source = (job) => (called++, { fullStream: fullStream(job) });
+      const { answer } = await ask(test, "tool-lease", source, { work: { concurrency: 2 } });
+      assert.deepEqual([await ending(answer), called], [["part", "failed"], 1]);
+    });
+
     it("closes as failed and parks after Park", async (test) => {
       const { answer } = await ask(test, "parked", () => Promise.reject(new Park()));
       await until(async () => (await status("parked")).parked_streams === 1);

@@ -11,11 +11,12 @@ export const range = (from, to) => Array.from({ length: to - from }, (_, at) => 
 export const values = (messages) => messages.map(({ value }) => value);
 const encoded = (stream) => stream.split("/").map(encodeURIComponent).join("/");
 
-/** Waits until a function returns a truthy value, and returns that. */
+/** Waits until a function returns a truthy value, and returns that. Its pauses grow, because many tests poll at once. */
 export async function until(condition) {
-  for (const deadline = performance.now() + 60_000; performance.now() < deadline; await sleep(20)) {
+  for (const start = performance.now(); performance.now() < start + 60_000;) {
     const result = await condition();
     if (result) return result;
+    await sleep(Math.min(20 + (performance.now() - start) / 4, 250));
   }
   throw new Error(`not true within a minute: ${condition}`);
 }

@@ -12,12 +12,18 @@ const INCOMPLETE = { code: "response_incomplete" };
 const STOP = { type: "finish", finishReason: "stop" };
 const delta = (text) => ({ type: "text-delta", text });
 const resultOf = (...parts) => ({ fullStream: ReadableStream.from(parts) });
+const chunkOf = (content, finish_reason) => ({ object: "chat.completion.chunk", choices: [{ index: 0, delta: { content }, finish_reason }] });
+const anthropic = (...last) => [
+  { type: "message_start", message: { role: "assistant" } },
+  { type: "content_block_delta", delta: { type: "text_delta", text: "a" } },
+  ...last,
+];
 const eventsOf = (...parts) => parts.map((part) => `data: ${JSON.stringify(part)}\n\n`).join("");
 
 describe("sources", TOGETHER, () => {
   it("tells a normal end from a failure by the finish reason", () => {
-    for (const reason of ["stop", "length", "eos", "end_turn", "COMPLETE"]) requireFinished(reason);
-    for (const reason of [undefined, null, "", "abort", "ERROR"]) assert.throws(() => requireFinished(reason), INCOMPLETE);
+    for (const reason of ["stop", "tool_calls", "eos", "end_turn", "COMPLETE"]) requireFinished(reason);
+    for (const reason of [undefined, null, "", "abort", "ERROR", "length", "SAFETY"]) assert.throws(() => requireFinished(reason), INCOMPLETE);
   });
 
   for (const [name, output, expected] of [
@@ -25,6 +31,9 @@ describe("sources", TOGETHER, () => {
     ["a reason in another field", resultOf({ type: "finish", payload: { reason: "stop" } }), /finish part has no finishReason/],
     ["unknown parts", resultOf({ event: "token", data: "a" }), INCOMPLETE],
     ["no parts", resultOf(), INCOMPLETE],
+    ["no chunks", [], /without any output/],
+    ["empty chunks", ["", null, new Uint8Array()], /without any output/],
+    ["a result without text", resultOf(STOP), /without any output/],
     ["an object", { text: "a" }, /must be an iterable.* not Object/],
     ["a response", new Response("a"), /not Response/],
     ["nothing", undefined, /not undefined/],
@@ -34,6 +43,25 @@ describe("sources", TOGETHER, () => {
       assert.deepEqual(await ending(`sources/${name}`), ["", "failed"]);
     });
   }
+
+  for (const [name, source, finishReason] of [
+    ["a result", resultOf(delta("a"), { type: "finish", finishReason: "length" }), "length"],
+    ["OpenAI's chunks", [chunkOf("a"), chunkOf(null, "content_filter")], "content_filter"],
+    ["Anthropic's events", anthropic({ type: "message_delta", delta: { stop_reason: "max_tokens" } }), "max_tokens"],
+  ]) {
+    it(`keeps the text of ${name} after a cut, and resolves with the reason`, async () => {
+      assert.partialDeepStrictEqual(await holdfast.respond(`sources/cut ${name}`, source), { closeReason: "failed", finishReason });
+      assert.deepEqual(await ending(`sources/cut ${name}`), ["a", "failed"]);
+    });
+  }
+
+  it("requires the finish reason of a provider's stream", async () => {
+    await holdfast.respond("sources/provider", [chunkOf("a"), chunkOf("b", "stop"), { object: "chat.completion.chunk", choices: [] }]);
+    assert.deepEqual(await ending("sources/provider"), ["ab", "complete"]);
+    for (const [index, source] of [[chunkOf("a")], [chunkOf("a", "tool_calls"), chunkOf("b")], anthropic()].entries()) {
+      await assert.rejects(holdfast.respond(`sources/provider-${index}`, source), /without a finish reason/);
+    }
+  });
 
   it("rejects arguments of the adapter that are not results", async () => {
     await assert.rejects(textOf(Promise.resolve(resultOf(STOP))).next(), /no fullStream/);

@@ -1,11 +1,12 @@
 // Compiled, but not run: the declarations of the packed package accept correct programs, and reject these mistakes.
 import { IdempotentProducer } from "@durable-streams/client";
-import { Holdfast, HoldfastError, type Handler, type Message, type Position, type Positions } from "@holdfast/client";
-import { textOf, uiMessagesOf } from "@holdfast/client/ai-sdk";
+import { Holdfast, HoldfastError, HoldfastReader, type Handler, type Message, type Position, type Positions } from "@holdfast/client";
+import { modelMessagesOf, textOf, uiMessagesOf } from "@holdfast/client/ai-sdk";
 import { useHistory } from "@holdfast/client/react";
 import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
-import { createUIMessageStreamResponse, streamText } from "ai";
+import { convertToModelMessages, createUIMessageStreamResponse, readUIMessageStream, streamText, tool, toUIMessageStream } from "ai";
 import type { ResumableStreamContext } from "resumable-stream";
+import { z } from "zod";
 
 interface Chat {
   text: string;
@@ -51,6 +52,26 @@ await holdfast.answer("chats/*", (messages, abortSignal) => streamText({ model: 
 export const POST: (request: Request) => Promise<Response> = await holdfast.answer("chats/*", async () => ["text"], { webhook: "url" });
 // @ts-expect-error A worker has no receiver.
 (await holdfast.answer("chats/*", () => ["text"]))(new Request("url"));
+
+await holdfast.answer("chats/*", async (_, abortSignal, question) => {
+  const execute = ({ book }: { book: string }) => question.once(["order", book], async (key) => ({ key }));
+  const tools = { order: tool({ inputSchema: z.object({ book: z.string() }), execute }) };
+  const messages = await modelMessagesOf(question, { readUIMessageStream, convertToModelMessages, tools });
+  return uiMessagesOf(streamText({ model: "model", messages, tools, abortSignal }), { toUIMessageStream, tools });
+}, { contentType: "application/json", retryAfterTools: true });
+// @ts-expect-error The options are those of the SDK's function.
+uiMessagesOf(result, { toUIMessageStream, sendSources: "yes" });
+
+const chat = holdfast.chat("chats/ann/1");
+await chat.ask("b", { text: "why?", model: "large" }, { parent: null });
+await chat.fork("chats/ann/2", { at: await chat.decide("b", [{ toolCallId: "1", approved: true }]) });
+export const titles: string[] = (await holdfast.chats("chats/ann").list({ limit: 10 })).map(({ title }) => title);
+export const cut: string | undefined = (await holdfast.respond("a", ["text"])).finishReason;
+
+const reader = new HoldfastReader({ urls: "http://a" });
+useHistory(reader, (await reader.chat(chat.name).read({ last: 1 }))[0]?.finishReason);
+// @ts-expect-error A reader cannot write.
+reader.chat(chat.name).ask("c", "why?");
 
 const handler: Handler<number> = (_, { attempt }) => attempt + 1;
 handler({ value: 1, offset: "0", next: "2", time: null }, { stream: "a", generation: 1, attempt: 1, signal: AbortSignal.abort() });

@@ -33,6 +33,8 @@ export class ChatLog {
   title: string | undefined;
   /** The start of this part, unless nothing precedes it. */
   #start: string | undefined;
+  /** What precedes this offset was trimmed by the time of the last read. */
+  #earliest = "0~";
   #pageSize = 16;
   readonly #records = new Map<string, Message<AnswerRecord>>();
 
@@ -69,7 +71,7 @@ export class ChatLog {
 
   /** Whether the chat has lost its beginning. */
   get isTrimmed(): boolean {
-    return !isBeginning(this.headers.get("stream-earliest-offset") ?? "0~");
+    return !isBeginning(this.#earliest);
   }
 
   /** Whether the question is of this incarnation. */
@@ -79,7 +81,7 @@ export class ChatLog {
 
   /** Whether the question was trimmed by the time of the last read. */
   hasLost({ next }: Asked): boolean {
-    return bytesBetween(next, this.headers.get("stream-earliest-offset") ?? "0") >= 0;
+    return bytesBetween(next, this.#earliest) >= 0;
   }
 
   recordOf(asked: Asked): AnswerRecord | undefined {
@@ -111,6 +113,7 @@ export class ChatLog {
     } catch (error) {
       if (!hasCode(error, "offset_trimmed")) throw error;
       this.next = error.headers["stream-earliest-offset"]!;
+      this.#earliest = this.next;
       this.isBehind = true;
     }
   }
@@ -168,7 +171,7 @@ export class ChatLog {
     for (const [key, record] of older.#records) this.#records.set(key, record);
     this.title ??= older.title;
     const start = this.headers.get("stream-offset")!;
-    const isFirst = isBeginning(start) || start === this.headers.get("stream-earliest-offset");
+    const isFirst = isBeginning(start) || start === this.#earliest;
     this.#start = isFirst ? undefined : start;
   }
 
@@ -177,6 +180,7 @@ export class ChatLog {
     const path = streamPath(chat) + query({ ...range, ...AS_MESSAGES, ...LINEARIZABLE });
     const response = await transport.request(path, { persistent: true, retryMs: transport.retryMs, signal });
     this.headers = response.headers;
+    this.#earliest = this.headers.get("stream-earliest-offset") ?? this.#earliest;
     return (await response.json()) as Message[];
   }
 }

@@ -60,9 +60,11 @@ export async function* followTurn(
   const ended = new AbortController();
   const unlink = onAbort(call.signal, () => ended.abort());
   const watching = { ...call, signal: ended.signal };
-  let isRunning = false;
+  // A buffer that is open but silent may have been given up.
+  let runsUntil = 0;
+  const isRunning = () => performance.now() < runsUntil;
   let isWhole = false;
-  const ending = Promise.race([awaitRecord(client, watching, asked), pollEnding(watching, asked, () => isRunning)]);
+  const ending = Promise.race([awaitRecord(client, watching, asked), pollEnding(watching, asked, isRunning)]);
   // Its result or error ends the loop, and is awaited after that.
   void ending.catch(() => {}).then(() => ended.abort());
   try {
@@ -70,7 +72,7 @@ export async function* followTurn(
     const history = client.history(bufferOf(call.chat, asked), { from: start, signal: ended.signal });
     let isTrimmed = false;
     for await (const { type, messages, closeReason } of history) {
-      isRunning = type !== "deleted" && !closeReason;
+      runsUntil = type === "deleted" || closeReason ? 0 : performance.now() + POLL_MAX_MS;
       isTrimmed &&= type !== "deleted";
       // Either another attempt or the record follows. The reader keeps its values until it is known which.
       if (type === "deleted") continue;
