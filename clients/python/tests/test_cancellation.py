@@ -18,10 +18,11 @@ from holdfast import AsyncHoldfast, Holdfast
 
 # These send no request, and wait for none.
 IMMEDIATE = {
-    "Chat": {"answer_stream"},
+    "Chat": set(),
+    "Chats": set(),
     "Follow": {"add", "close", "has_older", "positions", "remove"},
     "History": {"close", "has_older", "position"},
-    "Holdfast": {"chat", "reset_token", "stream", "subscription"},
+    "Holdfast": {"chat", "chats", "reset_token", "stream", "subscription"},
     "Receipt": {"done"},
     "Stream": set(),
     "Subscription": set(),

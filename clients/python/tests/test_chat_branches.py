@@ -160,6 +160,18 @@ def test_the_answers_of_a_closed_chat_stay_readable_until_its_deletion(client, n
     assert scratch_of(client, chat) == []
 
 
+def test_a_reader_finds_a_substitute_beside_an_open_buffer(client, name):
+    chat = asked(client, f"{name}/1", "a")
+    buffer = client.stream(buffer_of(client, chat, "a"))
+    buffer.create()
+    buffer.append("void")
+    with closing(chat.follow()) as events:
+        next(events)
+        client.cancel(f"{buffer.name}.ending", create=True)
+        *_, last = until_ending(events, "a")
+    assert (last["answer"]["closeReason"], last["answer"]["discard"]) == ("cancelled", True)
+
+
 def test_a_question_whose_job_was_skipped_is_abandoned(client, name):
     chat = asked(client, f"{name}/1", "a")
     client.subscription(name).create(pattern=f"{name}/*", wake_stream=f"wake/{name}", start="now")

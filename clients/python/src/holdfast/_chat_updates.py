@@ -1,6 +1,7 @@
 """Follows one answer: in its buffer while it runs, and in its record once it has ended."""
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
@@ -54,7 +55,8 @@ class TurnFollower:
         self._call = call
         self._turn = turn
         self._progress = progress
-        self._is_running = False
+        self._runs_until = 0.0
+        """A buffer that is open but silent may have been given up."""
         self._is_whole = False
         """The reader has all values of a closed buffer."""
 
@@ -88,7 +90,7 @@ class TurnFollower:
     async def _updates_of(self, buffer: AsyncHistory) -> AsyncGenerator[StoredUpdate, None]:
         is_trimmed = False
         async for update in buffer:
-            self._is_running = update.type != "deleted" and not update.closed
+            self._runs_until = 0 if update.type == "deleted" or update.closed else time.monotonic() + _MAX_POLL
             # Either another attempt or the record follows. The reader keeps its values until it is known which.
             if update.type == "deleted":
                 is_trimmed = False
@@ -153,7 +155,7 @@ class TurnFollower:
             await asyncio.sleep(pause)
             if self._transport.is_closed:
                 raise HoldfastError("client_closed", "the client is closed")
-            if self._is_running:
+            if time.monotonic() < self._runs_until:
                 pause = _FIRST_POLL
                 continue
             pause = min(2 * pause, _MAX_POLL)
