@@ -141,6 +141,8 @@ export class JobResponse implements ResponseAttempt {
         if (acquired) return acquired;
       } catch (error) {
         if (hasCode(error, "stream_seq_conflict")) {
+          // After an abort, the job's own stage may overtake this claim.
+          if (!this.#hasFinalTimeout()) throwIfAborted(this.#aborted);
           // A repeated webhook has the same claim, whose owner must not be fenced by a later stage.
           this.#claimed = undefined;
           if (fenceOf(lastSeqOf(error)) === fenceOf(rank)) throw this.#repeatedWake();

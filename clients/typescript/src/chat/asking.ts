@@ -34,7 +34,10 @@ export async function ask(call: ChatCall, id: string, input: unknown, parent?: s
     const headers = parent
       ? { "stream-incarnation": await incarnationWith(call, parent) }
       : { "stream-create": "true" };
-    return appendValue(call, call.chat, { id, ...content, token }, { key: id, headers });
+    return appendValue(call, call.chat, { id, ...content, token }, { key: id, headers }).catch((error: unknown) => {
+      // The name is taken, as for a creation.
+      throw hasCode(error, "stream_gone") ? conflict(error.code, `${call.chat} is deleted, and has forks`) : error;
+    });
   };
   const { next, isDuplicate } = await (parent ? despiteDeletion(store) : store());
   if (!isDuplicate) return;
