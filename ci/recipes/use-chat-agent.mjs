@@ -53,11 +53,14 @@ export class Agent {
     this.#options = { steps, usesOnce, isAutomatic };
   }
 
-  /** The handler of the SDK's documentation. */
+  /** A plain handler for the SDK's transport. */
   handle = async (request) => {
     const { messages, tone } = await request.json();
     const tools = this.#toolsOf((_, run) => run());
-    // Without the option, the SDK fails after a stop during a tool.
+    // The SDK would fail at an approval before a question and, without the option, after a stop during a tool.
+    for (const message of messages.slice(0, -1)) {
+      message.parts = message.parts.filter(({ state, approval }) => state !== "approval-responded" || !approval.approved);
+    }
     const converted = await convertToModelMessages(messages, { tools, ignoreIncompleteToolCalls: true });
     const { stream } = this.#stream(converted, tools, tone, request.signal);
     return ai.createUIMessageStreamResponse({ stream: toUIMessageStream({ stream, tools, messageMetadata }) });

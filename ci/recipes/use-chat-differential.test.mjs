@@ -64,13 +64,15 @@ const isInterrupted = (part) =>
   part.type === "tool-slow" && (part.state === "input-available" || NO_RESULT.test(part.errorText));
 
 function comparable(messages, view = (part) => part) {
-  const partOf = (part) => {
+  const partOf = (part, isLast) => {
     if (part.type === "step-start" || part.type === "data-ending") return [];
     if (!isToolUIPart(part)) return { ...part, state: undefined };
     if (isInterrupted(part)) return { type: part.type, input: part.input };
-    return view({ ...part, approval: part.approval && { ...part.approval, id: undefined } });
+    const state = !isLast && part.approval?.approved === false ? "output-denied" : part.state;
+    return view({ ...part, state, approval: part.approval && { ...part.approval, id: undefined } });
   };
-  return plain(messages.map(({ role, metadata, parts }) => ({ role, metadata, parts: parts.flatMap(partOf) })));
+  const partsOf = (message) => message.parts.flatMap((part) => partOf(part, message === messages.at(-1)));
+  return plain(messages.map((message) => ({ role: message.role, metadata: message.metadata, parts: partsOf(message) })));
 }
 
 /** A page, and what its server has seen. */
@@ -173,8 +175,7 @@ class Ours extends Side {
     const view = (part) => {
       const isUndecided = unsent.includes(part.toolCallId) || !isDecided(part);
       const hasNotRun = part.state === "approval-responded" && part.approval.approved;
-      if (isUndecided || hasNotRun) return { type: part.type, input: part.input };
-      return part.state === "approval-responded" ? { ...part, state: "output-denied" } : part;
+      return isUndecided || hasNotRun ? { type: part.type, input: part.input } : part;
     };
     const stateOf = ({ status, messages }) => ({ status, messages: comparable(messages, view) });
     const state = stateOf(reloaded);

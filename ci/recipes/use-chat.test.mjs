@@ -1,4 +1,4 @@
-// The transport for `useChat` through attempts, outages and stops, judged by the SDK's `Chat`, on which the hook is built.
+// The transport for `useChat` through attempts, outages and stops, judged by the state of the SDK's `Chat`.
 // ci/suites/next-chat tests the hook in a browser, with processes that are killed.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
@@ -456,6 +456,11 @@ describe("useChat", TOGETHER, () => {
       assert.ok(!(await response.text()).includes(application.name), "the page learns the name of the stream");
     }
     assert.deepEqual((await application.chat.read()).map(({ id }) => id), ["a"]);
+  });
+
+  it("does not throw if the page has left", async (test) => {
+    const response = await new Scripted(test, FORMS.text).serve(new Request(ROUTE, { signal: AbortSignal.abort() }));
+    assert.equal(response.status, 499);
   });
 
   it("rejects a sign-in page, and version 6 of the SDK", async (test) => {

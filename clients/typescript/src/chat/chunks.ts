@@ -236,8 +236,9 @@ export class MessageChunks {
   /** The SDK throws at a chunk for a call that it does not know, and ignores the rest of the answer. */
   #lacksCall({ type, toolCallId, approvalId }: Chunk): boolean {
     const { open, ids } = this.#calls;
-    if (type === "tool-approval-response")
+    if (type === "tool-approval-response") {
       return ![...open.all.values()].some((call) => call.approvalId === approvalId);
+    }
     if (toolCallId === undefined) return false;
     if (type === "tool-input-delta") return open.all.get(toolCallId)?.hasInput !== false;
     return !type.startsWith("tool-input-") && !ids.has(toolCallId);

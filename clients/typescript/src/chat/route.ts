@@ -112,6 +112,8 @@ export async function serveChat(
     }
     return new Response(null, { status: 204 });
   } catch (error) {
+    // The page has left, which a framework would log as an error of the route.
+    if (call.signal?.aborted) return new Response(null, { status: 499 });
     return rejectionOf(error);
   }
 }

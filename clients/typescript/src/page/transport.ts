@@ -138,7 +138,8 @@ export class HoldfastChatTransport<SdkChunk, Message = unknown> {
     const isSame =
       known && JSON.stringify([known.prompt, known.input]) === JSON.stringify([content.prompt, content.input]);
     // For a question that may not have arrived, `regenerate()` is the usual retry.
-    const isRetry = isSame && (known.isUnsent || (trigger === "submit-message" && !known.closeReason));
+    const isRunning = known && !known.closeReason && !known.reader?.aborted;
+    const isRetry = isSame && (known.isUnsent || (trigger === "submit-message" && isRunning));
     if (isRetry && !known.isStopped) return known;
     const id = isId(message.id) && !known ? message.id : randomId();
     return tree.add({ id, ...content, parent: parent ?? null, values: [], isUnsent: true }, message.id);

@@ -47,8 +47,8 @@ export async function watch<Message>(
       // Another connection of the same transport has been faster.
       if (tree.after !== after) continue;
       tree.addNewer(news);
-      if (tree.after === after && !tree.hasNews)
-        await sleep(Math.max(0, startedAt + POLL_INTERVAL_MS - performance.now()), signal);
+      const isUnchanged = tree.after === after && !tree.hasNews;
+      if (isUnchanged) await sleep(Math.max(0, startedAt + POLL_INTERVAL_MS - performance.now()), signal);
     } catch (error) {
       if (signal.aborted) return;
       if (error instanceof Rejection) throw error;
