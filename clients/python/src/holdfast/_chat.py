@@ -42,13 +42,13 @@ class AsyncChat:
         self._job = JobAddress(subscription or bucket, name)
 
     @operation
-    async def ask(self, id: str, input: object, *, parent: str | EllipsisType | None = ...) -> None:
-        """Stores a question, and creates the chat if necessary. Its input is a text, or any JSON.
+    async def ask(self, id: str, prompt: object, *, parent: str | EllipsisType | None = ...) -> None:
+        """Stores a question, and creates the chat if necessary. `prompt` is a text, or any JSON.
 
         It follows the turn `parent`, or none with `None`, and by default the last question. A repeated call has no
         effect, and fails with `question_exists` if its content differs.
         """
-        await ask(self._call, id, input, parent)
+        await ask(self._call, id, prompt, parent)
 
     @operation
     async def decide(self, id: str, decisions: list[Decision], *, input: object = ...) -> str:
