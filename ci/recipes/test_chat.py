@@ -13,7 +13,6 @@ import socketserver
 import subprocess
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from uuid import uuid4
@@ -324,7 +323,7 @@ def test_retries_store_one_question_and_one_answer(app, window):
     app.assert_no_further_model_call()
     questions = f"chats/ann/{window.chat}"
     app.subscription.seek(questions, "-1")
-    assert [question["prompt"] for question in app.holdfast.stream(questions).read()] == ["Why?"]
+    assert [(turn.prompt, turn.text) for turn in app.holdfast.chat(questions).read()] == [("Why?", "third")]
 
 
 def test_stop_aborts_a_running_answer_and_prevents_a_queued_one(app, window):
@@ -342,7 +341,9 @@ def test_stop_aborts_a_running_answer_and_prevents_a_queued_one(app, window):
     app.subscription.resume()
 
     window.ask("Next")
-    assert app.model_call().send("delegate").messages == [("user", "Running"), ("assistant", "Well"), ("user", "Next")]
+    stopped = [("user", "Running"), ("assistant", "Well"), ("user", "Queued")]
+    notice = ("assistant", "[The user stopped this answer.]")
+    assert app.model_call().send("delegate").messages == [*stopped, notice, ("user", "Next")]
     expect(window.page.locator("article").last).to_contain_text("You asked: Next 1")
     # Unlike `press`, this does not wait for the button, which is disabled if the mock has already finished.
     window.page.evaluate("document.forms[0].stop.click()")
@@ -370,22 +371,25 @@ def test_a_question_to_a_deleted_chat_with_a_fork_is_rejected(app):
         assert ann.put(f"/chats/{chat}/{uuid4()}", content="Why?").status_code == 409
 
 
-def test_the_page_loads_50_turns_in_a_few_requests(app, page):
+def test_the_page_loads_50_turns_in_one_request(app, page):
     chat_id = uuid4()
-    chat = app.holdfast.chat(f"chats/ann/{chat_id}")
     ids = [str(uuid4()) for _ in range(51)]
     page.goto("about:blank")
-    # The answers come first, so the worker does not call the model.
-    with ThreadPoolExecutor(16) as threads:
-        list(threads.map(lambda id: app.holdfast.respond(chat.answer_stream(id), [f"Answer {id}"]), ids))
-    app.holdfast.stream(chat.name).create()
-    with app.holdfast.stream(chat.name).writer() as writer:
-        for id in ids:
-            writer.append({"id": id, "prompt": id})
+    messages = []
+    for id in ids:
+        token = uuid4().hex[:24]
+        messages.append({"id": id, "prompt": id, "token": token})
+        messages.append({"answer": id, "token": token, "closeReason": "complete", "values": [f"Answer {id}"]})
+    stream = app.holdfast.stream(f"chats/ann/{chat_id}")
+    stream.create()
+    with stream.writer() as writer:
+        for message in messages:
+            writer.append(message)
 
     app.sent_by_server.clear()
     Window(page, f"{app.url}/#{chat_id}").shows(*[(id, f"Answer {id}", "complete") for id in ids[1:]])
-    assert 0 < app.sent_by_server.count(b" HTTP/1.1\r\n") <= 6
+    # The other request waits for later questions.
+    assert 0 < app.sent_by_server.count(b" HTTP/1.1\r\n") <= 2
     app.assert_no_further_model_call()
 
 

@@ -11,6 +11,7 @@
 // The actions that are not drawn, because they differ:
 // - A removal of messages is stored only by the next question, and an answer is removed only with its question.
 // - A message is not continued after a later one, where the SDK's server would not run the approved tool either.
+//   `sendMessage()` without a message asks for that for as long as an earlier message has an approval without a result.
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { after, describe, it } from "node:test";
@@ -67,7 +68,8 @@ function comparable(messages, view = (part) => part) {
   const partOf = (part, isLast) => {
     if (part.type === "step-start" || part.type === "data-ending") return [];
     if (!isToolUIPart(part)) return { ...part, state: undefined };
-    if (isInterrupted(part)) return { type: part.type, input: part.input };
+    const hasNotRun = !isLast && part.state.startsWith("approval-") && part.approval.approved !== false;
+    if (isInterrupted(part) || hasNotRun) return { type: part.type, input: part.input };
     const state = !isLast && part.approval?.approved === false ? "output-denied" : part.state;
     return view({ ...part, state, approval: part.approval && { ...part.approval, id: undefined } });
   };
@@ -174,8 +176,7 @@ class Ours extends Side {
     const { unsent } = this;
     const view = (part) => {
       const isUndecided = unsent.includes(part.toolCallId) || !isDecided(part);
-      const hasNotRun = part.state === "approval-responded" && part.approval.approved;
-      return isUndecided || hasNotRun ? { type: part.type, input: part.input } : part;
+      return isUndecided ? { type: part.type, input: part.input } : part;
     };
     const stateOf = ({ status, messages }) => ({ status, messages: comparable(messages, view) });
     const state = stateOf(reloaded);
@@ -218,6 +219,7 @@ function actionsOf(random, { page }, ours, { hasQueue, isAutomatic }) {
     void send(side.page);
   };
   const send = (page) => page.sendMessage(message, request);
+  const resend = (page) => (hasStaleApproval ? page.regenerate(request) : page.sendMessage(undefined, request));
   const canRemove = messages.length > 0 && queue.length === 0;
   const actions = {
     send: [!isBusy && 3, (side) => void send(side.page)],
@@ -233,7 +235,7 @@ function actionsOf(random, { page }, ours, { hasQueue, isAutomatic }) {
     regenerate: [answer && 1, rewrite((page) => page.regenerate({ messageId: page.messages[answer].id, ...request }))],
     edit: [answer && 1, rewrite((page) => page.sendMessage({ ...message, messageId: page.messages[question].id }, request))],
     removeTurns: [canRemove && 1, afterRemoval(question, send)],
-    removeAnswer: [canRemove && 1, afterRemoval(question + 1, (page) => page.sendMessage(undefined, request))],
+    removeAnswer: [canRemove && 1, afterRemoval(question + 1, resend)],
     approve: [approval && 8, decide(true)],
     deny: [approval && 4, decide(false, random.pick([undefined, "Too much."]))],
     output: [choice && 6, choose({ output: random.pick(["red", null, { colour: "red" }]) })],
