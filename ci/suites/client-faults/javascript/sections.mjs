@@ -23,6 +23,9 @@ function scriptedModel({ ticks }, onChunk) {
       yield `${tick} 🙂\n`;
       onChunk?.();
     }
+    // An attempt may begin after the faults, and would fail without any output.
+    model.text += "end";
+    yield "end";
   })();
   return model;
 }
