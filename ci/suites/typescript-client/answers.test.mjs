@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { json } from "node:stream/consumers";
 import { describe, it } from "node:test";
 
-import { Holdfast, Park } from "@holdfast/client";
+import { FailResponse, Holdfast, Park } from "@holdfast/client";
 import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
 import { streamText } from "ai";
 import { MockLanguageModelV3 } from "ai/test";
@@ -160,6 +160,8 @@ describe("answers", TOGETHER, patient(() => {
           await hasText(answer, before);
           await create(`${id}/duplicate`, ["question"]);
           yield superseded.opened.then(() => after);
+          // Only this closes a response without output.
+          if (!before && !after) throw new FailResponse();
         }, { client, settings: { concurrency: 2 }, work: { concurrency: 2 } });
         await until(() => endings.length === 2);
         assert.deepEqual([await ending(answer), endings], [["whole", "complete"], ["complete", "complete"]]);
@@ -242,16 +244,16 @@ describe("answers", TOGETHER, patient(() => {
     }
     const events = (result) => result.toUIMessageStreamResponse().body;
 
-    for (const [name, contentType, sourceOf] of [
-      ["result", "text/plain", (result) => result],
-      ["parts", "application/json", (result) => result.fullStream],
+    for (const [name, contentType, sourceOf, hasRawReason] of [
+      ["result", "text/plain", (result) => result, true],
+      ["parts", "application/json", (result) => result.fullStream, true],
       ["UI chunks", "application/json", (result) => result.toUIMessageStream()],
       ["events", "text/plain", events],
     ]) {
       it(`ends its ${name} as complete only if the provider has succeeded`, async () => {
         const respond = (stream, last) => holdfast.respond(stream, () => sourceOf(generate(last)), { contentType });
         assert.equal((await respond(`sdk/${name}`, finish("stop"))).closeReason, "complete");
-        await assert.rejects(respond(`sdk/truncated ${name}`, finish("other")), { code: "response_incomplete" });
+        await assert.rejects(respond(`sdk/truncated ${name}`, finish("other")), hasRawReason ? { code: "response_incomplete" } : /pass uiMessagesOf/);
         await assert.rejects(respond(`sdk/interrupted ${name}`, finish("interrupted")), { code: "response_incomplete" });
         await assert.rejects(respond(`sdk/failed ${name}`, failure));
         const [text, closeReason] = await ending(`sdk/failed ${name}`);
@@ -285,7 +287,7 @@ describe("answers", TOGETHER, patient(() => {
     for (const { name, contentType, chunks, stored, closeReason } of table.chunks) {
       it(`writes ${name}, in single and in shared requests`, async () => {
         for (const [stream, client] of [[`shared-chunks/${name}`, holdfast], [`single-chunks/${name}`, new Holdfast({ urls })]]) {
-          await client.respond(stream, [...chunks, undefined], { contentType }).catch((error) => assert(error instanceof TypeError, error));
+          await client.respond(stream, [...chunks, undefined], { contentType }).catch((error) => assert(error instanceof TypeError || /without any output/.test(error), error));
           const expected = Array.isArray(stored) ? stored : [stored].filter(({ length }) => length > 0);
           const read = await client.read(stream).then(values, ({ code }) => code);
           assert.deepEqual([await valuesOf(client.history(stream)), read], [expected, closeReason === "failed" ? "response_incomplete" : expected]);

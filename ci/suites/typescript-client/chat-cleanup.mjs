@@ -130,7 +130,7 @@ export function cleanup() {
     const client = watched(undefined, atFirst(/\/v1\/follow/, connected.open));
     const reading = take(client.follow({ streams: [chat.name], signal: reader.signal }), () => false);
     await connected.opened;
-    await holdfast.stream(chat.name, { ttlSeconds: 3 }).create();
+    await holdfast.stream(chat.name, { headers: { "stream-ttl": "3" } }).create();
     await chat.ask("a", "a");
     await workUntilDeath(test, chat, () => stalling("Private"), /Private/);
     reader.abort();

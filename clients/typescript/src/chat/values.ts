@@ -79,10 +79,13 @@ export function joinDeltas(values: unknown[]): unknown[] {
     const last = asDelta(previous);
     const next = asDelta(value);
     const continuesLast = last && next && last.type === next.type && last.id === next.id;
-    if (continuesLast)
+    if (continuesLast) {
       joined[joined.length - 1] = withText({ ...(previous as Chunk), ...(value as Chunk) }, last.delta + next.delta);
-    else if (typeof previous === "string" && typeof value === "string") joined[joined.length - 1] = previous + value;
-    else joined.push(value);
+    } else if (typeof previous === "string" && typeof value === "string") {
+      joined[joined.length - 1] = previous + value;
+    } else {
+      joined.push(value);
+    }
   }
   return joined;
 }

@@ -11,7 +11,7 @@ import type { Call } from "../transport.js";
 import type { Fields, Send } from "../write.js";
 import type { ChatCall } from "./log.js";
 
-/** Whatever serves an open question is removed after this time without use, also if its chat and its worker are gone. */
+/** What serves an open question is removed after this time without use, also if its chat and its worker are gone. */
 export const SCRATCH_TTL_SECONDS = 7 * 86_400;
 /** The most deletions in flight. */
 const DELETIONS_MAX = 256;
