@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 
-import { Holdfast } from "@holdfast/client";
+import { Holdfast, HoldfastReader } from "@holdfast/client";
 import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
 
 import { ending, gate, TOGETHER, urls } from "./cluster.mjs";
@@ -47,6 +47,12 @@ const CALLS = {
   "chat().ask": (client, signal) => client.chat(NAME).ask("a", "why?", { signal }),
   "chat().stop": (client, signal) => client.chat(NAME).stop("a", { signal }),
   "chat().read": (client, signal) => client.chat(NAME).read({ signal }),
+  "chat().decide": (client, signal) => client.chat(NAME).decide("a", [], { signal }),
+  "chat().rename": (client, signal) => client.chat(NAME).rename("Title", { signal }),
+  "chat().fork": (client, signal) => client.chat(NAME).fork("aborted/2", { signal }),
+  "chat().delete": (client, signal) => client.chat(NAME).delete({ signal }),
+  "chats().list": (client, signal) => client.chats(NAME).list({ signal }),
+  "chats().delete": (client, signal) => client.chats(NAME).delete({ signal }),
   "writer().append": (client, signal) => client.writer(NAME, { signal }).append(1),
   "writer().ready": (client, signal) => client.writer(NAME, { create: true, signal }).ready,
   "writer().flush": (client, signal) => client.writer(NAME, { create: true, signal }).flush(),
@@ -101,7 +107,7 @@ async function abortDuring(outage, call) {
 describe("an abort", TOGETHER, () => {
   it("is tested for every method of the client", () => {
     const tested = Object.keys({ ...CALLS, ...LOOPS }).map((name) => /^\w+/.exec(name)[0]);
-    const methods = Object.getOwnPropertyNames(Holdfast.prototype);
+    const methods = [...new Set([Holdfast, HoldfastReader].flatMap(({ prototype }) => Object.getOwnPropertyNames(prototype)))];
     assert.deepEqual(methods.filter((name) => !tested.includes(name)).sort(), OTHER_METHODS.toSorted());
   });
 

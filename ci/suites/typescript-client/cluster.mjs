@@ -16,7 +16,7 @@ export async function until(condition) {
   for (const start = performance.now(); performance.now() < start + 60_000;) {
     const result = await condition();
     if (result) return result;
-    await sleep(Math.min(20 + (performance.now() - start) / 4, 250));
+    await sleep(Math.min(20 + (performance.now() - start) / 4, 1000));
   }
   throw new Error(`not true within a minute: ${condition}`);
 }

@@ -131,7 +131,7 @@ describe("transport", TOGETHER, () => {
       const client = new Holdfast({ urls, fetch: untrusted });
       const calls = [client.respond("tls/1", []), client.respond("tls/2", []), Array.fromAsync(client.history("tls/1")), client.work("tls", () => {})];
       await Promise.all(calls.map((call) => assert.rejects(call, { code: "unreachable", message: /NODE_EXTRA_CA_CERTS/ })));
-      await new Holdfast({ urls, fetch: (url, init) => (url.startsWith(urls[0]) ? untrusted() : fetch(url, init)) }).respond("tls/1", []);
+      await new Holdfast({ urls, fetch: (url, init) => (url.startsWith(urls[0]) ? untrusted() : fetch(url, init)) }).respond("tls/1", ["text"]);
     });
 
     it("follows a redirect that keeps the request, and names one that turns an append into a read", async (test) => {

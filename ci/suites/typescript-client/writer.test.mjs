@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { Holdfast } from "@holdfast/client";
+import { FailResponse, Holdfast } from "@holdfast/client";
 import { createResumableStreamContext } from "@holdfast/client/resumable-stream";
 import { DefaultChatTransport, readUIMessageStream, streamText, UI_MESSAGE_STREAM_HEADERS } from "ai";
 import { MockLanguageModelV3 } from "ai/test";
@@ -185,7 +185,9 @@ describe("respond", TOGETHER, () => {
             return fetch(url, init);
           },
         });
-        assert.equal((await client.respond(stream, chunks, { headers })).closeReason, "complete");
+        // Only this closes a response without output.
+        const source = chunks.length > 0 ? chunks : () => Promise.reject(new FailResponse());
+        assert.equal((await client.respond(stream, source, { headers })).closeReason, chunks.length > 0 ? "complete" : "failed");
         const response = await fetch(`${urls[0]}/v1/stream/${stream}`);
         assert.equal(await response.text(), inherited + chunks.join(""));
       });
