@@ -99,11 +99,11 @@ export function atFirst(pattern, action) {
  */
 export async function workUntilDeath(test, chat, generate, pattern, options) {
   const death = gate();
-  const buried = gate();
+  const finished = gate();
   let isDead = false;
-  // A request that hangs would keep the process running after the test.
-  const hang = () => buried.opened.then(() => Promise.reject(new TypeError("fetch failed")));
-  test.after(buried.open);
+  // Its requests continue after the test, so that it can shut down.
+  const hang = () => finished.opened;
+  test.after(finished.open);
   const client = watched(() => isDead && hang(), (request) => {
     isDead ||= pattern.test(request);
     if (isDead) death.open();
