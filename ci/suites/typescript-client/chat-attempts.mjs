@@ -75,6 +75,66 @@ export function attempts() {
     });
   }
 
+  const callOf = (toolCallId) => ({ type: "tool-input-available", toolCallId, toolName: "order", input: {} });
+
+  for (const [id, second] of [["refused", () => Promise.reject(withStatus(400))], ["other", () => ["Which book?"]]]) {
+    it(`keeps a protected tool that the last attempt does not call: ${id}`, async (test) => {
+      const chat = await chatWith(`earlier-${id}/1`, "a", "b");
+      async function* first(once) {
+        yield callOf("0");
+        yield resultOf(await once("order", () => "A-1"), "0");
+        throw new Error("overloaded");
+      }
+      const generate = (messages, _, { id, once, job }) => (id === "b" ? echo(messages) : job.attempt === 1 ? first(once) : second());
+      work(test, chat, generate, AS_JSON);
+      assert.match((await ended(chat))[1][1], /^u:a a:.*Tool call: order.*Tool result: order "A-1"] u:b$/s);
+    });
+  }
+
+  for (const isProtected of [false, true]) {
+    it(`makes ${isProtected ? "another" : "no"} attempt after a timeout during a tool`, async (test) => {
+      const chat = await chatWith(`running-${isProtected}/1`, "a");
+      let calls = 0;
+      const tool = () => (++calls === 1 ? new Promise(() => {}) : "A-1");
+      async function* generate(_, __, { once }) {
+        yield callOf("0");
+        yield resultOf(await (isProtected ? once("order", tool) : tool()), "0");
+      }
+      work(test, chat, generate, { ...AS_JSON, timeoutMs: 8000 });
+      assert.deepEqual([(await ended(chat))[0][2], calls], isProtected ? ["complete", 2] : ["failed", 1]);
+    });
+  }
+
+  it("returns a result of once() that has no JSON, and does not repeat its tool", async (test) => {
+    const chat = await chatWith("unencodable/1", "a");
+    let calls = 0;
+    async function* generate(_, __, { once }) {
+      yield resultOf(String(await once("order", () => BigInt(++calls))));
+      throw new Error("overloaded");
+    }
+    work(test, chat, generate, AS_JSON);
+    assert.deepEqual([await ended(chat), calls], [[["a", "", "failed"]], 1]);
+  });
+
+  it("takes the frame of an answer for no output, and omits what a provider has refused", async (test) => {
+    const chat = await chatWith("framed/1", "empty", "long", "file", "tool");
+    const errors = { long: withStatus(400), file: Object.assign(new Error(), { name: "AI_UnsupportedFunctionalityError" }) };
+    function* generate(messages, _, { id, decisions }) {
+      if (id === "next") return yield* echo(messages);
+      yield { type: "start" };
+      if (decisions || errors[id]) throw errors[id] ?? withStatus(413);
+      yield id === "tool" ? callOf("0") : { type: "finish", finishReason: "stop" };
+    }
+    work(test, chat, generate, { ...AS_JSON, maxAttempts: 1 });
+    await ended(chat);
+    await chat.decide("tool", [{ toolCallId: "0", output: "huge" }]);
+    await chat.ask("next", "next");
+    assert.match((await ended(chat)).at(-1)[1], /^u:empty a:[^:]* u:tool .*"The result was refused."] a:[^:]* u:next$/);
+    const rejections = (await outcomes(chat)).map(([closeReason, , rejected]) => rejected ?? closeReason);
+    assert.deepEqual(rejections, ["failed", true, true, "complete", true, "complete"]);
+    await assert.rejects(chat.ask("decision-0", ""), /reserved/);
+  });
+
   it("makes no attempt after a death that follows a tool, and keeps the output", async (test) => {
     const chat = await chatWith("tool-death/1", "a");
     await workUntilDeath(test, chat, () => ["Ordering.", resultOf(1), "Done."], TOOL_CLAIM, AS_JSON);

@@ -65,7 +65,13 @@ export class JobResponse implements ResponseAttempt {
   }
 
   get isLast(): boolean {
-    return this.number >= this.#maxAttempts || this.#hasUsedTool || this.#scope.hasSucceeded;
+    return this.number >= this.#maxAttempts || this.#hasUsedTool || this.#runsTool || this.#scope.hasSucceeded;
+  }
+
+  /** An interruption would leave the outcome of a tool unknown, so another attempt could repeat its effect. */
+  get #runsTool(): boolean {
+    const { options, pump, supervisor } = this.#responding;
+    return !options.retryAfterTools && pump.tools.count > (supervisor?.guardedCalls() ?? 0);
   }
 
   async run(): Promise<Ending> {
@@ -111,7 +117,8 @@ export class JobResponse implements ResponseAttempt {
     // It would also hide the tool from the next attempt.
     if (!this.#claimed || mayClose || this.#hasUsedTool) return false;
     const { stream, seq } = this.#claimed;
-    return this.#findsClosed((call) => claim(stream, seq + STAGES[stage], call));
+    const next = STAGES[this.#runsTool ? "usedTool" : stage];
+    return this.#findsClosed((call) => claim(stream, seq + next, call));
   }
 
   /**
@@ -261,7 +268,7 @@ export class JobResponse implements ResponseAttempt {
     };
     try {
       options.onCreated?.();
-      await pump.copyTo(writer, onTool).catch((error: unknown) => {
+      await pump.copyTo(writer, onTool, supervisor?.approvedCalls).catch((error: unknown) => {
         failure = failureIn(error);
         if (!failure) throw error;
       });

@@ -38,6 +38,8 @@ export class NeedsAdapter extends TypeError {
 
 /** The statuses below 500 that the SDKs of the providers retry. */
 const TRANSIENT = [408, 409, 425, 429];
+/** The errors with which the AI SDK refuses the content of a message before it sends a request. */
+const UNUSABLE_CONTENT: unknown[] = ["AI_UnsupportedFunctionalityError", "AI_InvalidDataContentError"];
 /** Bounds a cycle of causes. */
 const CAUSES_MAX = 5;
 
@@ -45,9 +47,12 @@ const CAUSES_MAX = 5;
 export function rejectionOf(error: unknown, depth = 0): number | undefined {
   // A request of the source to the cluster may succeed later, for example with a renewed access token.
   if (typeof error !== "object" || !error || error instanceof FetchError || depth > CAUSES_MAX) return undefined;
-  const { statusCode, status = statusCode, cause, lastError = cause } = error as Record<string, unknown>;
+  const { name, statusCode, status = statusCode, cause, lastError = cause } = error as Record<string, unknown>;
+  if (UNUSABLE_CONTENT.includes(name)) return 400;
   if (typeof status !== "number") return rejectionOf(lastError, depth + 1);
-  return status >= 400 && status < 500 && !TRANSIENT.includes(status) ? status : undefined;
+  if (status < 400 || status >= 500 || TRANSIENT.includes(status)) return undefined;
+  // The status is that of an attached URL.
+  return name === "AI_DownloadError" ? 400 : status;
 }
 
 export const isPermanent = (error: unknown): boolean => error instanceof NeedsAdapter || Boolean(rejectionOf(error));

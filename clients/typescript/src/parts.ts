@@ -49,6 +49,11 @@ export function failureOf(part: Part): unknown {
   );
 }
 
+/** The types that a stream has even if the model writes nothing. */
+const FRAMING = /^(?:start|finish|(?:start|finish)-step|text-(?:start|end)|message-metadata|error|abort)$/;
+
+export const isFraming = (chunk: unknown): boolean => FRAMING.test(String((chunk as Part | null)?.type));
+
 const proseSources = new WeakSet<object>();
 
 /** Marks a source whose strings a model has written. A user can make those look like server-sent events. */

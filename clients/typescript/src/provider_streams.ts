@@ -26,11 +26,22 @@ export function textOfProvider(value: unknown): string {
   return typeof text === "string" ? text : "";
 }
 
+/** Whether an event has text, reasoning or a tool call. */
+export function hasContent(value: unknown): boolean {
+  const event = value as Event & { item?: { type?: unknown }; content_block?: { type?: unknown } };
+  const delta: Record<string, unknown> = { ...choiceOf(event)?.delta, role: undefined };
+  const block = (event.item ?? event.content_block)?.type ?? "text";
+  const hasDelta = Object.values(delta).some((field) => (Array.isArray(field) ? field.length > 0 : field));
+  return textOfProvider(event) !== "" || hasDelta || (block !== "text" && block !== "message");
+}
+
 /** Whether only a provider's stream has this event. The first chunk of Azure has an empty `object`. */
 function isProof(event: Event): boolean {
   const { object, choices, type, sequence_number, message } = event;
   if (Array.isArray(choices)) return object === "chat.completion.chunk" || object === "" || !!choiceOf(event)?.delta;
   if (type === "message_start") return message?.role === "assistant";
+  // llama.cpp sends no sequence numbers.
+  if (RESPONSE_TEXTS.includes(type) || (type === "response.created" && event.response)) return true;
   return typeof type === "string" && type.startsWith("response.") && sequence_number !== undefined;
 }
 

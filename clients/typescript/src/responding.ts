@@ -37,6 +37,10 @@ export interface RespondOptions extends Omit<CreateOptions, "exclusive"> {
 export interface Supervisor {
   /** Whether another attempt would get this result without running the tool. */
   protects(result: ToolResult): boolean;
+  /** The calls that the source runs because a user has approved them. */
+  approvedCalls: string[];
+  /** The number of unfinished tools that another attempt may safely call again. */
+  guardedCalls(): number;
   /** Precedes the close as `failed`. */
   beforeFailure(error: unknown, hasOutput: boolean): Promise<void>;
   /** Whether the stream is missing because the response is no longer needed. */

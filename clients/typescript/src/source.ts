@@ -1,10 +1,10 @@
 // Copies the output of a source, such as a language model, to a writer.
 import { NeedsAdapter } from "./failure.js";
 import { incomplete } from "./finish_reasons.js";
-import { isProse, PartWatcher } from "./parts.js";
-import { ProviderWatcher, textOfProvider } from "./provider_streams.js";
+import { isFraming, isProse, PartWatcher } from "./parts.js";
+import { hasContent, ProviderWatcher, textOfProvider } from "./provider_streams.js";
 import { textOf, type TextResult } from "./result_text.js";
-import { listenToTools, type ToolListener } from "./tool_results.js";
+import { listenToTools, RunningTools, type ToolListener, type ToolResult } from "./tool_results.js";
 import { abortable, onAbort, throwIfAborted } from "./waiting.js";
 import type { Writer } from "./writer.js";
 
@@ -24,8 +24,9 @@ interface Step {
 }
 
 export class Pump {
-  /** The source has yielded a chunk that is stored. */
+  /** The source has yielded more than the chunks that frame an answer. */
   hasOutput = false;
+  readonly tools = new RunningTools();
   readonly #stop = new AbortController();
   readonly #open: () => Promise<ReturnType<typeof open>>;
   readonly #takesValues: boolean;
@@ -42,7 +43,7 @@ export class Pump {
       const chunks = isTextResult(output) ? textOf(output) : output;
       this.#isProse = isProse(source) || isProse(chunks);
       this.#isOfSdk = isStreamOfSdk(chunks);
-      listenToTools(chunks, (result) => this.#onTool?.(result));
+      listenToTools(chunks, (result) => this.#finishTool(result));
       return open(chunks, signal);
     };
     this.#open = () => {
@@ -60,13 +61,16 @@ export class Pump {
   }
 
   /** Rejects as soon as the source or the writer fails, or `stop` is called. `onTool` precedes a tool's result. */
-  async copyTo(writer: Writer, onTool?: ToolListener): Promise<void> {
+  async copyTo(writer: Writer, onTool?: ToolListener, approvedCalls: string[] = []): Promise<void> {
     this.#onTool = onTool;
     const unlink = onAbort(writer.signal, (reason) => this.stop(reason));
     try {
-      await abortable(this.#copy(writer), this.#stop.signal);
+      await abortable(this.#copy(writer, approvedCalls), this.#stop.signal);
       this.#hasEnded = true;
+      this.tools.clear();
     } catch (error) {
+      // A source that fails by itself has reported the tools that it has run.
+      if (!this.#stop.signal.aborted) this.tools.clear();
       this.stop(error);
       throw error;
     } finally {
@@ -74,10 +78,16 @@ export class Pump {
     }
   }
 
-  async #copy(writer: Writer): Promise<void> {
+  #finishTool(result: ToolResult): Promise<void> | undefined {
+    const withCall = this.tools.finish(result);
+    return this.#onTool?.(withCall);
+  }
+
+  async #copy(writer: Writer, approvedCalls: string[]): Promise<void> {
     const { signal } = this.#stop;
     throwIfAborted(signal);
     const next = await this.#open();
+    this.tools.expect(approvedCalls);
     const parts = new PartWatcher();
     const provider = new ProviderWatcher();
     // The first half of a surrogate pair has no encoding of its own.
@@ -89,16 +99,18 @@ export class Pump {
       if (done) break;
       if (this.#isOfSdk && typeof value === "string") throw new NeedsAdapter("textStream", "textOf(result)");
       if (!this.#isProse || typeof value !== "string") {
-        for (const result of parts.observe(value)) await this.#onTool?.(result);
+        for (const result of parts.observe(value)) await this.#finishTool(result);
+        this.tools.observe(value);
       }
-      let chunk = provider.observe(value) && !this.#takesValues ? textOfProvider(value) : value;
+      const isOfProvider = provider.observe(value);
+      let chunk = isOfProvider && !this.#takesValues ? textOfProvider(value) : value;
       if (!this.#takesValues && typeof chunk === "string") {
         const text = half + chunk;
         half = (text.charCodeAt(text.length - 1) & 0xfc00) === 0xd800 ? text.slice(-1) : "";
         chunk = half ? text.slice(0, -1) : text;
       }
       if (chunk === undefined || (!this.#takesValues && isEmpty(chunk))) continue;
-      this.hasOutput = true;
+      this.hasOutput ||= isOfProvider ? hasContent(value) : !isFraming(chunk);
       void writer.append(chunk);
       await writer.ready;
     }

@@ -4,6 +4,10 @@ export interface ToolResult {
   output?: unknown;
   /** The tool has thrown, possibly after its effect. */
   isError: boolean;
+  /** The part that has reported it. */
+  part: { type: string; toolCallId: string };
+  /** The chunk of a UI message stream with its input, if this source has had it. */
+  call?: object;
 }
 
 export type ToolListener = (result: ToolResult) => Promise<void> | undefined;
@@ -15,8 +19,40 @@ const ERRORS: unknown[] = ["tool-output-error", "tool-error"];
 export function toolResultOf(part: unknown): ToolResult | undefined {
   const { type, toolCallId, output, preliminary } = (part ?? {}) as Record<string, unknown>;
   if (typeof toolCallId !== "string" || preliminary) return undefined;
-  if (OUTPUTS.includes(type)) return { output, isError: false };
-  return ERRORS.includes(type) ? { isError: true } : undefined;
+  const isError = ERRORS.includes(type);
+  return isError || OUTPUTS.includes(type) ? { output, isError, part: part as ToolResult["part"] } : undefined;
+}
+
+/** The calls that may be running. */
+export class RunningTools {
+  readonly #calls = new Map<unknown, object | undefined>();
+
+  get count(): number {
+    return this.#calls.size;
+  }
+
+  /** The source runs these approved calls without announcing them. */
+  expect(toolCallIds: string[]): void {
+    for (const id of toolCallIds) this.#calls.set(id, undefined);
+  }
+
+  observe(chunk: unknown): void {
+    const { type, toolCallId, toolCall } = (chunk ?? {}) as { type?: string; toolCallId?: string; toolCall?: object };
+    if (type === "tool-input-available" || type === "tool-call") this.#calls.set(toolCallId, chunk as object);
+    if (type !== "tool-approval-request" && type !== "tool-output-denied") return;
+    this.#calls.delete(toolCallId ?? (toolCall as { toolCallId?: string } | undefined)?.toolCallId);
+  }
+
+  /** Returns the result with its call. */
+  finish(result: ToolResult): ToolResult {
+    const call = this.#calls.get(result.part.toolCallId);
+    this.#calls.delete(result.part.toolCallId);
+    return { ...result, call };
+  }
+
+  clear(): void {
+    this.#calls.clear();
+  }
 }
 
 const reporters = new WeakMap<object, { listener?: ToolListener }>();

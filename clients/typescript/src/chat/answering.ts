@@ -186,6 +186,10 @@ export class Answering {
     return {
       finalMark: this.#asked.token && FINAL_MARK,
       protects: (result) => this.#steps.protects(result),
+      approvedCalls: (this.#asked.question.decisions ?? [])
+        .filter(({ approved, output, errorText }) => approved && output === undefined && errorText === undefined)
+        .map(({ toolCallId }) => toolCallId),
+      guardedCalls: () => this.#steps.unreported,
       isObsolete: async () => !(await log.exists()) || log.recordOf(this.#asked) !== undefined,
       beforeFailure: async (error, hasOutput) => {
         if (error instanceof Obsolete) return;

@@ -24,6 +24,7 @@ const contentOf = ({ prompt, input = prompt, parent }: Partial<Question>) => can
 export async function ask(call: ChatCall, id: string, input: unknown, parent?: string | null): Promise<void> {
   const token = newToken(call.chat);
   requireId(call.chat, id, token);
+  if (/^decision-\d+$/.test(id)) throw new InvalidQuestion(`the id ${id} is reserved for a decision`);
   if (JSON.stringify(input) === undefined) throw new InvalidQuestion(`the input must be JSON, not ${typeof input}`);
   if (parent !== undefined && parent !== null && !isId(parent)) {
     throw new InvalidQuestion(`parent must be the id of a question or null, not ${JSON.stringify(parent)}`);

@@ -110,7 +110,8 @@ export class Chat extends ChatReader {
     // The fork ends at the question, so it lacks the records behind that, and the answers that never get one.
     const isInherited = (message?: { offset: string }) => message !== undefined && message.offset <= last.offset;
     const lacking = log.questions.filter((asked) => isInherited(asked) && !isInherited(log.messageOfRecord(asked)));
-    const title = await titleOf(log);
+    // A later title may tell of later turns.
+    const title = await titleOf(options.at === undefined ? log : await ChatLog.open(call, 0, last.next));
     const records = (await loadTurns(log, lacking)).map(({ asked, values, outcome }) =>
       recordOf(asked, { values, outcome: outcome ?? { closeReason: "abandoned" } }, title),
     );

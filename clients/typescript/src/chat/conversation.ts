@@ -13,13 +13,20 @@ type ToolNames = Map<unknown, unknown>;
 
 /** The turns that a model may get. The last is the question. */
 export function withoutRejected(branch: StoredTurn[]): StoredTurn[] {
-  const isDropped = ({ rejected }: StoredTurn, index: number) => rejected && index < branch.length - 1;
+  const kept: StoredTurn[] = [];
   // The page may continue a refused question, which then remains refused.
-  let isInDropped = false;
-  return branch.filter((turn, index) => {
-    if (!turn.decisions) isInDropped = Boolean(isDropped(turn, index));
-    return !isInDropped || index === branch.length - 1;
-  });
+  let isDropped = false;
+  for (const turn of branch.slice(0, -1)) {
+    const { decisions, rejected } = turn;
+    if (!decisions) isDropped = Boolean(rejected);
+    if (!isDropped) kept.push(decisions && rejected ? { ...turn, decisions: decisions.map(withoutResult) } : turn);
+  }
+  return [...kept, ...branch.slice(-1)];
+}
+
+function withoutResult({ output, ...decision }: Decision): Decision {
+  const hasResult = output !== undefined || decision.errorText !== undefined;
+  return hasResult ? { ...decision, errorText: "The result was refused." } : decision;
 }
 
 /** The values that the model has written. A string in a failed answer may be the application's message for the page. */

@@ -5,9 +5,19 @@ import { closeReasonOf, incarnationOf } from "../message.js";
 import { streamPath } from "../paths.js";
 import { sendAlone } from "../write.js";
 import { loadBuffers } from "./buffers.js";
-import { type AnswerRecord, type Asked, bufferOf, type Outcome, outcomeOf, SUBSTITUTE } from "./layout.js";
+import { withEarlierTools } from "./earlier_tools.js";
+import {
+  type AnswerRecord,
+  type Asked,
+  bufferOf,
+  fieldsOf,
+  type Outcome,
+  outcomeOf,
+  STEPS,
+  SUBSTITUTE,
+} from "./layout.js";
 import type { ChatLog } from "./log.js";
-import { Steps } from "./steps.js";
+import type { Entry } from "./steps.js";
 import { titleOf } from "./title.js";
 import { isFinalMark, joinDeltas } from "./values.js";
 import { appendValue, callOf, headOf, SCRATCH_TTL_SECONDS } from "./writes.js";
@@ -110,13 +120,16 @@ export async function storeEnding(log: ChatLog, asked: Asked, answer: Answer, on
 export async function fold(log: ChatLog, asked: Asked, onRefusal?: OnRefusal): Promise<Outcome> {
   const { call } = log;
   const stream = bufferOf(call.chat, asked);
-  const buffers = await loadBuffers(call, [stream, stream + SUBSTITUTE]);
+  const buffers = await loadBuffers(call, [stream, stream + SUBSTITUTE, stream + STEPS]);
   const substituted = buffers.get(stream + SUBSTITUTE)!.closeReason;
   if (substituted) return { closeReason: substituted };
   // If the buffer is missing or open again, another client has folded it, and its ending counts.
-  const { values, offset, closeReason = "failed", isTrimmed } = buffers.get(stream)!;
-  const details = closeReason === "failed" ? await new Steps(call, asked).loadFailure() : {};
-  const outcome = outcomeOf({ ...details, closeReason });
+  const { values: last, offset, closeReason = "failed", isTrimmed } = buffers.get(stream)!;
+  const entries: Entry[] = buffers.get(stream + STEPS)!.values.map(fieldsOf);
+  const values = withEarlierTools(last, entries);
+  const details = closeReason === "failed" ? entries.findLast(({ failure }) => failure)?.failure : undefined;
+  // A question that has led to a tool call was not refused.
+  const outcome = outcomeOf({ ...details, ...(values.length > last.length && { rejected: undefined }), closeReason });
   const end = isTrimmed ? undefined : offset;
   return storeEnding(log, asked, { values, outcome, attempt: end && incarnationOf(end), end }, onRefusal);
 }

@@ -1,4 +1,4 @@
-// What the attempts of one answer pass on: the results of `once()`, and why the answer has failed.
+// What the attempts of one answer pass on: the results of `once()`, their tool calls, and why the answer has failed.
 import type { ToolResult } from "../tool_results.js";
 import { throwIfAborted } from "../waiting.js";
 import { loadBuffers } from "./buffers.js";
@@ -14,10 +14,23 @@ export type Once = <T>(key: unknown, step: (idempotencyKey: string) => T | Promi
 
 export type FailureDetails = Pick<Outcome, "finishReason" | "rejected">;
 
-interface Entry {
+/** A tool that `once()` has protected, as the chunks of a UI message stream: its input, if known, and its output. */
+export interface ToolEntry {
+  key: string;
+  chunks: Record<string, unknown>[];
+}
+
+export interface Entry {
   key?: string;
   result?: unknown;
+  tool?: ToolEntry;
   failure?: FailureDetails;
+}
+
+interface Finished {
+  /** Returns a copy of the result, if that has JSON. */
+  result: () => unknown;
+  isStored: boolean;
 }
 
 /** No JSON text is empty. */
@@ -31,6 +44,17 @@ export function canonicalJson(value: unknown): string {
   });
 }
 
+/** Returns null for a value without JSON, such as a BigInt. */
+function jsonOf(encode: () => string | undefined): string | undefined | null {
+  try {
+    return encode();
+  } catch {
+    return null;
+  }
+}
+
+const copiesOf = (json: string | undefined) => () => (json === undefined ? undefined : (JSON.parse(json) as unknown));
+
 async function digestOf(text: string): Promise<string> {
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(text));
   return Array.from(new Uint8Array(digest, 0, 16), (byte) => byte.toString(16).padStart(2, "0")).join("");
@@ -40,10 +64,11 @@ export class Steps {
   readonly stream: string;
   readonly #call: ChatCall;
   readonly #buffer: string;
-  readonly #running = new Map<string, Promise<{ json?: string; isStored: boolean }>>();
+  readonly #running = new Map<string, Promise<Finished>>();
   readonly #writes: Promise<unknown>[] = [];
   /** What `once()` has returned or thrown, and no tool has reported yet. */
-  readonly #unclaimed: string[] = [];
+  readonly #unclaimed: { key: string; json: string }[] = [];
+  #unsettled = 0;
   #entries: Promise<Entry[]> | undefined;
   #hasEnded = false;
 
@@ -60,17 +85,27 @@ export class Steps {
       const name = canonicalJson(key);
       const running = this.#running.get(name) ?? this.#run(name, step, signal);
       this.#running.set(name, running);
-      const { json, isStored } = await running.catch((error: unknown) => {
+      this.#unsettled++;
+      try {
+        const finished = await running;
+        // The TTL covers a failure.
+        if (finished.isStored && signal.aborted) await onLateResult().catch(() => {});
+        const result = finished.result() as Awaited<T>;
+        if (finished.isStored) this.#unclaimed.push({ key: name, json: canonicalJson(result) });
+        return result;
+      } catch (error) {
         this.#running.delete(name);
-        this.#unclaimed.push(THROWN);
+        this.#unclaimed.push({ key: name, json: THROWN });
         throw error;
-      });
-      // The TTL covers a failure.
-      if (isStored && signal.aborted) await onLateResult().catch(() => {});
-      const result = (json === undefined ? undefined : JSON.parse(json)) as Awaited<T>;
-      if (isStored) this.#unclaimed.push(canonicalJson(result));
-      return result;
+      } finally {
+        this.#unsettled--;
+      }
     };
+  }
+
+  /** The calls of `once()` whose tools have not reported a result. */
+  get unreported(): number {
+    return this.#unsettled + this.#unclaimed.length;
   }
 
   /** The calls so far were not those of tools, so they must not protect a tool that has the same result. */
@@ -79,18 +114,20 @@ export class Steps {
   }
 
   /** Whether the result of a tool is that of a call of `once()`. Each call protects one tool. */
-  protects({ output, isError }: ToolResult): boolean {
-    const index = this.#unclaimed.indexOf(isError ? THROWN : canonicalJson(output));
-    if (index >= 0) this.#unclaimed.splice(index, 1);
-    return index >= 0;
+  protects({ output, isError, part, call }: ToolResult): boolean {
+    if (this.#unclaimed.length === 0) return false;
+    const reported = isError ? THROWN : jsonOf(() => canonicalJson(output));
+    const index = this.#unclaimed.findIndex(({ json }) => json === reported);
+    if (index < 0) return false;
+    const { key } = this.#unclaimed.splice(index, 1)[0]!;
+    // The next attempt discards these chunks, and may not call the tool again.
+    const chunks = (call ? [call, part] : [part]).map(fieldsOf);
+    if (part.type === "tool-output-available") void this.#store({ tool: { key, chunks } });
+    return true;
   }
 
   async storeFailure(failure: FailureDetails): Promise<void> {
     await this.#store({ failure });
-  }
-
-  async loadFailure(): Promise<FailureDetails> {
-    return (await this.#load()).findLast(({ failure }) => failure)?.failure ?? {};
   }
 
   /** Precedes the deletion of the stream, which a step that finishes later must not create again. */
@@ -99,20 +136,22 @@ export class Steps {
     await Promise.all(this.#writes);
   }
 
-  async #run(key: string, step: (idempotencyKey: string) => unknown, signal: AbortSignal) {
+  async #run(key: string, step: (idempotencyKey: string) => unknown, signal: AbortSignal): Promise<Finished> {
     this.#entries ??= this.#load();
     const entries = await this.#entries.catch((error: unknown) => {
       this.#entries = undefined;
       throw error;
     });
     const earlier = entries.find((entry) => entry.key === key);
-    if (earlier) return { json: JSON.stringify(earlier.result) as string | undefined, isStored: true };
+    if (earlier) return { result: copiesOf(JSON.stringify(earlier.result)), isStored: true };
     const idempotencyKey = await digestOf(`${this.#buffer}\n${key}`);
     // Another attempt may be running.
     throwIfAborted(signal);
     const result = await step(idempotencyKey);
     // An error here would tell the model that the step has failed.
-    return { json: JSON.stringify(result) as string | undefined, isStored: await this.#store({ key, result }) };
+    const json = jsonOf(() => JSON.stringify(result));
+    if (json === null) return { result: () => result, isStored: false };
+    return { result: copiesOf(json), isStored: await this.#store({ key, result }) };
   }
 
   /** Returns whether the entry is known to be stored. An abort does not end this: the next attempt needs it. */
