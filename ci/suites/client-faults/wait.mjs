@@ -3,23 +3,28 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 export const DEADLINE_MS = 180_000;
 
-/** Waits until `condition` returns a truthy value, and returns that. */
-export async function until(what, condition, intervalMs = 50) {
+/** Waits until `condition` returns a truthy value, and returns that. Each growth of `progress` renews the deadline. */
+export async function until(what, condition, intervalMs = 50, progress = () => 0) {
   const notice = setTimeout(() => console.log(`still waiting for ${what}`), 20_000);
-  for (const deadline = performance.now() + DEADLINE_MS; performance.now() < deadline; await sleep(intervalMs)) {
+  let reached = progress();
+  for (let deadline = performance.now() + DEADLINE_MS; performance.now() < deadline; await sleep(intervalMs)) {
     const result = await condition();
-    if (!result) continue;
-    clearTimeout(notice);
-    return result;
+    if (result) {
+      clearTimeout(notice);
+      return result;
+    }
+    if (progress() > reached) deadline = performance.now() + DEADLINE_MS;
+    reached = progress();
   }
+  clearTimeout(notice);
   throw new Error(`timed out waiting for ${what}`);
 }
 
 /** Waits for a promise. */
-export async function within(what, promise) {
+export async function within(what, promise, progress) {
   let settled = false;
   void Promise.allSettled([promise]).then(() => { settled = true; });
-  await until(what, () => settled);
+  await until(what, () => settled, undefined, progress);
   return promise;
 }
 

@@ -127,6 +127,19 @@ function repeatStep({ models }, first) {
   Object.assign(models[1].tools[0], { hasRun: true, idempotencyKey: "x" });
 }
 
+/** The answer to the decision gets a discarded attempt with a tool. Returns its record, which has that tool. */
+function addEarlierTool({ models, messages }) {
+  const tool = { key: "e", isProtected: true, hasRun: true, result: "e of model 4", returnedAt: 16, reportedAt: 17 };
+  models.push({ ...models[2], number: 4, beganAt: 15, endedAt: 18, values: [], tools: [tool], ending: "error" });
+  messages[3].values.push(
+    { type: "start-step" },
+    { type: "tool-input-available", toolCallId: "e-earlier-0", toolName: "order", input: "e" },
+    { type: "tool-output-available", toolCallId: "e-earlier-0", output: tool.result },
+    { type: "start-step" },
+  );
+  return messages[3];
+}
+
 const leave = (name, fields) =>
   inChat((chat) => chat.scratch.push({ name, incarnation: "9", hasTtl: true, ...fields }));
 
@@ -155,6 +168,11 @@ function exceedLimit(h) {
 
 const LEGITIMATE = {
   "a chat": addChat,
+  "the tool of a discarded attempt": inChat(addEarlierTool),
+  "a tool that a death has kept out of the record": inChat((chat) => {
+    addEarlierTool(chat).values.splice(1);
+    chat.models[4].diedAt = 19;
+  }),
   "a step that runs again after a death before its result": inChat((chat) => {
     repeatStep(chat, { returnedAt: undefined, reportedAt: undefined });
   }),
@@ -333,6 +351,13 @@ const DEFECTS = {
       messages[3].closeReason = "failed";
     }),
     "text of no model": inChat(({ messages }) => (messages[5].values = ["other"])),
+  },
+  "chat-earlier-tools": {
+    "a lost tool": inChat((chat) => addEarlierTool(chat).values.splice(1)),
+    "a result of no attempt": inChat((chat) => (addEarlierTool(chat).values[3].output = "e of model 9")),
+    "a tool that the last attempt has reported again": inChat(({ messages: [, { values }] }) => {
+      values.push(...values.slice(0, 2).map((value) => ({ ...value, toolCallId: "k-earlier-0" })));
+    }),
   },
   "chat-conversation": {
     "a missing turn": inChat(({ models }) => models[2].messages.splice(0, 2)),

@@ -1,6 +1,6 @@
 // Counts what a program has actually reached. That depends on timing, so the program alone does not tell.
 import { PROXY_FAULTS } from "../proxy.mjs";
-import { turnsIn } from "./chat/stored.mjs";
+import { splitAttempts, turnsIn } from "./chat/stored.mjs";
 
 const count = (items, matches) => items.filter(matches).length;
 
@@ -22,6 +22,7 @@ function coverageOfChat(calls, { messages = [], models = [], deaths = [], scratc
     "lost decisions": conflicts("already_decided"),
     "steps run": count(tools, ({ isProtected, hasRun }) => isProtected && hasRun),
     "steps reused": count(tools, ({ returnedAt, hasRun }) => returnedAt && !hasRun),
+    "answers with earlier tools": count(turns, ({ record }) => splitAttempts(record?.values ?? []).earlier.length > 0),
     "unprotected tools": count(tools, ({ isProtected }) => !isProtected),
     "cut answers": count(turns, ({ record }) => record?.finishReason),
     "permanent errors": count(models, ({ ending }) => typeof ending === "number"),

@@ -43,6 +43,12 @@ export class Execution {
   /** Makes a name of the program unique in the cluster and the driver. */
   path = (name) => `programs/${this.name}/${name}`;
 
+  /**
+   * The turns of a chat run in order, so on a slow machine they may together outlast a deadline. Only the first call of
+   * the model for each turn counts, so that endless attempts still time out.
+   */
+  progress = () => new Set(this.history.chat?.models.map(({ question, prompt }) => `${question} ${prompt}`)).size;
+
   /** One process takes all times, so they order the events of a history. */
   now() {
     return performance.now() - this.#startedAt;

@@ -59,7 +59,7 @@ export class Sweep {
     const execution = new Execution({ name: `${this.name}-${program.seed}`, application, cluster, program });
     const { name, history } = execution;
     this.unfinished.add(execution);
-    const violations = await within(`program ${name}`, execution.run()).then(
+    const violations = await within(`program ${name}`, execution.run(), execution.progress).then(
       () => check(history),
       // Without the final contents of the streams, only the calls can be judged.
       (error) => [String(error), ...checkCalls(history)],

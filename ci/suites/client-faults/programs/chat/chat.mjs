@@ -92,10 +92,10 @@ export class Chat {
   }
 
   #awaitRecord(question, isOver) {
-    const { cluster, path } = this.#execution;
+    const { cluster, path, progress } = this.#execution;
     const hasRecord = async () =>
       turnsIn(await readMessages(cluster, path(STREAM))).some(({ id, record }) => id === question && record);
-    return until(`the record of ${question} in ${path(STREAM)}`, () => isOver() || hasRecord(), RETRY_MS);
+    return until(`the record of ${question} in ${path(STREAM)}`, () => isOver() || hasRecord(), RETRY_MS, progress);
   }
 
   /** Reads as a page does: after an error, and after some answers, it resumes behind the last one that has ended. */
@@ -120,6 +120,6 @@ export class Chat {
     await until(`the answers of ${this.#fields.subscription}`, async () => {
       await client.call("events", { ...this.#fields, after }, { event });
       return isDone();
-    }, RETRY_MS);
+    }, RETRY_MS, this.#execution.progress);
   }
 }

@@ -21,11 +21,11 @@ export class Model {
   #instructions;
 
   /** `onEvent` gets the moments at which its worker may begin to die. A silent model waits for `finished`. */
-  constructor(execution, record, { script, fails, finished, onEvent }) {
+  constructor(execution, record, { script, isFirst, finished, onEvent }) {
     this.#execution = execution;
     this.#record = record;
     this.#onEvent = onEvent;
-    this.#instructions = this.#run(script, fails, finished);
+    this.#instructions = this.#run(script, isFirst, finished);
   }
 
   /** What the driver does next, or `null` at the end. */
@@ -63,11 +63,14 @@ export class Model {
     return { value };
   }
 
-  async *#run({ actions, ending }, fails, finished) {
+  async *#run({ actions, ending, failsOnce }, isFirst, finished) {
+    const fails = failsOnce && isFirst;
     const record = this.#record;
     const { random, program } = this.#execution;
     this.#onEvent("model");
     for (const [index, action] of actions.entries()) {
+      // A model need not call the same tools again.
+      if (action === "once" && failsOnce && !isFirst && index % 2 === 0) continue;
       if (action === "text") yield this.#emit(`[${record.number}.${index}]${random.pick(TEXTS)}`);
       else if (action === "retraction") yield this.#emit({ type: "reset-step" });
       else if (action === "approval") yield* this.#askForApproval();

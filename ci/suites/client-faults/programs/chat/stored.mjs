@@ -10,6 +10,17 @@ export const withoutRetracted = (values) => values.slice(values.findLastIndex(is
 
 export const textOf = (values) => withoutRetracted(values).filter((value) => typeof value === "string").join("");
 
+const isEarlier = ({ toolCallId = "" }) => /-earlier-\d+$/.test(toolCallId);
+
+/** Separates the values of a record's last attempt from the tools of discarded ones, which may have their own step. */
+export function splitAttempts(values) {
+  const start = values.findIndex(isEarlier);
+  if (start < 0) return { last: values, earlier: [] };
+  const hasStep = values[start - 1]?.type === "start-step" && values.at(-1).type === "start-step";
+  if (hasStep) return { last: values.slice(0, start - 1), earlier: values.slice(start, -1) };
+  return { last: values.slice(0, start), earlier: values.slice(start) };
+}
+
 /** The questions in the messages of a chat, each with its first record. */
 export function turnsIn(messages) {
   return messages.filter((message) => "id" in message).map((question) => {

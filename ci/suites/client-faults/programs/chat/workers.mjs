@@ -54,7 +54,7 @@ export class Workers {
   /** Shuts the workers down when they have acknowledged all jobs. */
   async finish() {
     const isIdle = async () => (await this.#execution.cluster.status(this.#subscription)).pending_streams === 0;
-    await until(`the jobs of ${this.#subscription}`, isIdle, RETRY_MS);
+    await until(`the jobs of ${this.#subscription}`, isIdle, RETRY_MS, this.#execution.progress);
     clearTimeout(this.#slowTimer);
     this.#finished.resolve();
     // A worker may still die, and add its replacement.
@@ -89,7 +89,7 @@ export class Workers {
     const work = async () => client.isDead || !(await client.call("answer", fields, callbacks)).error;
     onEvent("start");
     // A worker is started again if a fault has prevented its subscription.
-    await until(`a worker of ${this.#subscription}`, work, RETRY_MS);
+    await until(`a worker of ${this.#subscription}`, work, RETRY_MS, this.#execution.progress);
   }
 
   /** Keeps what the worker has left behind, for the coverage. */
@@ -109,13 +109,13 @@ export class Workers {
     const { prompt } = turns.findLast(({ decisions }) => !decisions);
     const plan = planOf(this.#plan, prompt);
     const script = turns.at(-1).decisions ? plan.continuation : plan.script;
-    const fails = script.failsOnce && !models.some((model) => model.question === question && model.prompt === prompt);
+    const isFirst = !models.some((model) => model.question === question && model.prompt === prompt);
     const number = models.length;
     const beganAt = execution.now();
     const record = { ...request, number, prompt, life: plan.life, client: client.name, beganAt, values: [], tools: [] };
     if (client.isDead) record.diedAt = beganAt;
     models.push(record);
-    this.#models.push(new Model(execution, record, { script, fails, ...hooks }));
+    this.#models.push(new Model(execution, record, { script, isFirst, ...hooks }));
     if (this.#plan.deletion && plan.life === 0) {
       // The checker cannot read a deleted chat later.
       const messages = await readMessages(execution.cluster, this.#chat);

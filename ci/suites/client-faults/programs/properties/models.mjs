@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { TOOL } from "../chat/model.mjs";
-import { branchOf, turnsIn, withoutRetracted } from "../chat/stored.mjs";
+import { branchOf, splitAttempts, turnsIn, withoutRetracted } from "../chat/stored.mjs";
 import { overlapsReset } from "./calls.mjs";
 
 const show = JSON.stringify;
@@ -60,14 +60,15 @@ function conversationOf(branch) {
 
 /** Whether the attempts of an answer give a cause for its record. */
 function hasCause(history, { id, record }, attempts) {
-  const { closeReason, finishReason, rejected, values } = record;
+  const { closeReason, finishReason, rejected } = record;
+  const { last: values } = splitAttempts(record.values);
   const hasEnded = (ending) =>
     attempts.some((model) => model.ending === ending && flatten(model.values) === flatten(values));
   if (closeReason === "complete") return hasEnded("complete");
   if (closeReason === "cancelled") return history.calls.some(({ op, question }) => op === "stop" && question === id);
   if (closeReason !== "failed") return false;
   if (finishReason) return finishReason === "length" && hasEnded("cut");
-  if (rejected) return values.length === 0 && hasEnded(400);
+  if (rejected) return record.values.length === 0 && hasEnded(400);
   const endsAfterTool = ({ tools, ending, diedAt }) =>
     tools.some(({ isProtected }) => !isProtected) && (diedAt || (ending !== "complete" && ending !== "cut"));
   // A model fails at most once, so only faults can use up the attempts, or lose the details of a failure.
@@ -75,17 +76,46 @@ function hasCause(history, { id, record }, attempts) {
   return hasEnded(403) || (values.length > 0 && hasEnded(400)) || attempts.some(endsAfterTool) || mayHaveLost;
 }
 
+/** Each turn that has a record, with the calls of its model. */
+function* answeredTurns({ chat }) {
+  const turns = turnsIn(chat?.messages ?? []);
+  for (const turn of turns.filter(({ record }) => record)) {
+    const { prompt } = branchOf(turns, turn.id).findLast(({ decisions }) => !decisions);
+    yield [turn, chat.models.filter((model) => isSameQuestion(model, { question: turn.id, prompt }))];
+  }
+}
+
 export const MODEL_PROPERTIES = {
   *"chat-answers"(history) {
-    const turns = turnsIn(history.chat?.messages ?? []);
-    for (const turn of turns.filter(({ record }) => record)) {
+    for (const [turn, attempts] of answeredTurns(history)) {
       const { id, record } = turn;
-      const { prompt } = branchOf(turns, id).findLast(({ decisions }) => !decisions);
-      const attempts = history.chat.models.filter((model) => isSameQuestion(model, { question: id, prompt }));
-      const output = flatten(record.values);
+      const output = flatten(splitAttempts(record.values).last);
       const hasAuthor = !output || attempts.some(({ values }) => flatten(values).startsWith(output));
       if (!hasAuthor) yield `no model has written the answer to ${id}: ${output}`;
       if (!hasCause(history, turn, attempts)) yield `the ending of ${id} has no cause: ${show(record)}`;
+    }
+  },
+
+  /** A record has the protected tools of all its attempts, each once. */
+  *"chat-earlier-tools"(history) {
+    for (const [{ id, record }, attempts] of answeredTurns(history)) {
+      const steps = attempts.flatMap((model) =>
+        model.tools.filter(({ isProtected }) => isProtected).map((tool) => ({ model, ...tool })));
+      const countOf = (result) => record.values.filter(({ output }) => output === result).length;
+      const { earlier } = splitAttempts(record.values);
+      for (let index = 0; index < earlier.length; index += 2) {
+        const [call, { toolCallId, output } = {}] = earlier.slice(index, index + 2);
+        const hasSource = steps.some(({ key, result }) => key === call.input && result === output);
+        const isRight = hasSource && toolCallId === call.toolCallId && countOf(output) === 1;
+        if (!isRight) yield `the answer to ${id} has the surplus tool ${show(call)}`;
+      }
+      // A stop may store the record before the worker has stored a tool's chunks.
+      if (record.closeReason === "cancelled") continue;
+      for (const { model, key, reportedAt } of steps) {
+        const isStored = reportedAt && model.ending && !model.diedAt && !isDisturbed(history, model);
+        const isKept = record.values.some(({ output }) => output?.startsWith(`${key} of `));
+        if (isStored && !isKept) yield `the answer to ${id} lacks ${key} of model ${model.number}`;
+      }
     }
   },
 
