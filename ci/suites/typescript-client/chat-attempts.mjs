@@ -57,7 +57,7 @@ export function attempts() {
     ["idempotent", () => 1, { retryAfterTools: true }, 2],
   ]) {
     it(`makes ${calls} attempts with a tool that is ${id}`, async (test) => {
-      const chat = await chatWith(`tool-${id}/1`, "a");
+      const chat = await chatWith(`chat-tool-${id}/1`, "a");
       let called = 0;
       async function* output(once) {
         yield resultOf(await tool(once));
@@ -144,7 +144,7 @@ export function attempts() {
   });
 
   it("makes one attempt after a permanent error, which only the operator sees", async (test) => {
-    const chat = await chatWith("refused/1", "invalid", "unauthorized", "late", "limited", "next");
+    const chat = await chatWith("declined/1", "invalid", "unauthorized", "late", "limited", "next");
     const calls = [];
     function* generate(messages, _, { id }) {
       calls.push(id);
@@ -158,12 +158,12 @@ export function attempts() {
     assert.deepEqual(calls, ["invalid", "unauthorized", "late", "limited", "limited", "next"]);
     assert.deepEqual((await outcomes(chat)).slice(0, 4), [true, undefined, undefined, undefined].map((rejected) => ["failed", undefined, rejected]));
     const kept = [["invalid", "secret"], ["unauthorized", "secret"], ["late", "secret"], ["limited", "secret 5"]];
-    assert.deepEqual(await read("wake/refused.errors"), kept.map(([id, error]) => ({ chat: chat.name, id, error })));
+    assert.deepEqual(await read("wake/declined.errors"), kept.map(([id, error]) => ({ chat: chat.name, id, error })));
     assert.doesNotMatch(JSON.stringify(await read(chat.name)), /secret/);
   });
 
   it("ends an answer that a limit has cut as failed, with its reason and its text", async (test) => {
-    const chat = await chatWith("cut/1", "a", "b");
+    const chat = await chatWith("limited/1", "a", "b");
     let calls = 0;
     function* generate(messages) {
       yield* ++calls === 1 ? ["Once upon"] : echo(messages);

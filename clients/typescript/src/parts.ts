@@ -52,7 +52,14 @@ export function failureOf(part: Part): unknown {
 /** The types that a stream has even if the model writes nothing. */
 const FRAMING = /^(?:start|finish|(?:start|finish)-step|text-(?:start|end)|message-metadata|error|abort)$/;
 
-export const isFraming = (chunk: unknown): boolean => FRAMING.test(String((chunk as Part | null)?.type));
+/** An application's own events of those types have other fields. */
+const FRAMING_FIELDS = /^(?:type|id|messageId|(?:message|provider)Metadata|finishReason|errorText|reason)$/;
+
+export function isFraming(chunk: unknown): boolean {
+  const part = chunk as Part | null;
+  if (!FRAMING.test(String(part?.type))) return false;
+  return part!.error instanceof Error || Object.keys(part!).every((field) => FRAMING_FIELDS.test(field));
+}
 
 const proseSources = new WeakSet<object>();
 
