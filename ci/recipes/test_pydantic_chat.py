@@ -7,6 +7,7 @@ from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from uuid import uuid4
 
 import pytest
@@ -14,7 +15,11 @@ from holdfast.pydantic_ai import run_agent
 from holdfast_server import start_server
 from pydantic_ai import Agent, CallDeferred, DeferredToolRequests, RunContext, UsageLimits
 from pydantic_ai.exceptions import ModelHTTPError
+from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import DeltaThinkingPart, DeltaToolCall, FunctionModel
+from pydantic_ai.models.openai import OpenAIChatModel
+from pydantic_ai.models.wrapper import WrapperModel
+from pydantic_ai.providers.openai import OpenAIProvider
 
 from holdfast import Holdfast, QuestionContext
 
@@ -101,7 +106,7 @@ def locate():
 
 def generate(_, question):
     script = SCRIPTS[question.chat]
-    return run_agent(agent, question, deps=question, model=ScriptedModel(script), **script.options)
+    return run_agent(agent, question, deps=question, **{"model": ScriptedModel(script), **script.options})
 
 
 @pytest.fixture(scope="module")
@@ -259,3 +264,42 @@ def test_a_usage_limit_cuts_the_answer(chat, script):
     script.responses += [[calls(order={"title": "Emma"})]]
     script.options = {"usage_limits": UsageLimits(request_limit=1)}
     assert (answer(chat, "Go").finish_reason, len(script.requests)) == ("usage_limit", 1)
+
+
+def test_the_next_model_learns_of_the_protected_tool_of_a_failed_answer(chat, script):
+    outage = [ModelHTTPError(503, "model")]
+    script.responses += [[calls(order={"title": "Emma"})], outage, outage, ["Yes."]]
+    assert answer(chat, "Go").close_reason == "failed"
+    answer(chat, "Done?")
+    call, returned = ("call", "order-earlier-0", {"title": "Emma"}), ("success", "order-earlier-0", result("Emma"))
+    assert script.requests[-1][2:] == [call, returned, ("user-prompt", "Done?")]
+
+
+def test_a_refused_result_does_not_reach_the_model_again(chat, script):
+    script.responses += [[calls(locate={})], [ModelHTTPError(400, "model")], ["Yes."]]
+    chat.decide(answer(chat, "Where?").id, [{"toolCallId": "locate", "output": "too long"}])
+    assert last_turn(chat).rejected
+    answer(chat, "Hi")
+    assert script.requests[-1][3:] == [("failed", "locate", "The result was refused."), ("user-prompt", "Hi")]
+
+
+@pytest.mark.parametrize("wrap", [lambda model: model, lambda model: WrapperModel(FallbackModel(model))])
+def test_a_truncated_stream_of_chat_completions_fails_its_attempt(chat, script, wrap):
+    choices = [{"delta": {"content": "Half"}}, {"delta": {"content": "Whole"}, "finish_reason": "stop"}]
+
+    class Provider(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["content-length"]))
+            chunk = {"id": "c", "created": 1, "model": "m", "choices": [{"index": 0, **choices.pop(0)}]}
+            self.send_response(200)
+            self.send_header("content-type", "text/event-stream")
+            self.end_headers()
+            self.wfile.write(f"data: {json.dumps(chunk)}\n\n".encode())
+
+    with HTTPServer(("127.0.0.1", 0), Provider) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        provider = OpenAIProvider(base_url=f"http://127.0.0.1:{server.server_port}", api_key="unused")
+        script.options = {"model": wrap(OpenAIChatModel("m", provider=provider))}
+        turn = answer(chat, "Go")
+        server.shutdown()
+    assert (turn.text, turn.close_reason) == ("Whole", "complete")

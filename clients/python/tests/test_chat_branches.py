@@ -22,7 +22,7 @@ from chat_support import (
 )
 from support import stored, until
 
-from holdfast import Conflict, NotFound
+from holdfast import Conflict, InvalidRequest, NotFound
 
 
 def prompts(_, question):
@@ -193,7 +193,7 @@ def test_a_fork_has_the_answers_and_outlives_its_source(client, name):
         fork = asked(client, f"{name}/2", "c")
         assert ended(fork) == [("a", "a", "complete"), ("b", "a b", "complete"), ("c", "a b c", "complete")]
         assert ended(client.chat(f"{name}/early")) == [("a", "", "abandoned")]
-    assert stored(client, fork.name)[-1]["title"] == "Title"
+    assert stored(client, fork.name)[-1]["title"] == "a"
 
 
 async def test_chats_are_listed_by_activity_and_deleted_together(client, aclient, name):
@@ -240,3 +240,19 @@ def test_a_reader_continues_in_the_record_after_a_part_of_the_buffer(client, nam
         client.stream(chat.name).append(record | {"values": ["😀 one two"]})
         [event] = until_ending(events, "a")
     assert (event["answer"]["text"], event["answer"]["discard"]) == (" two", False)
+
+
+def test_a_fork_has_the_title_as_of_its_question(client, name):
+    chat = asked(client, f"{name}/1", "a")
+    chat.rename("Early")
+    chat.ask("b", "b")
+    chat.rename("Late")
+    for at, title in [("a", "a"), ("b", "Early"), (None, "Late")]:
+        chat.fork(f"{name}/at-{at}", at=at)
+        assert stored(client, f"{name}/at-{at}")[-1]["title"] == title
+
+
+def test_the_ids_of_decisions_are_reserved(client, name):
+    chat = asked(client, f"{name}/1", "decision-1a")
+    with pytest.raises(InvalidRequest, match="reserved"):
+        chat.ask("decision-0", "text")

@@ -195,3 +195,88 @@ def test_a_timeout_of_the_last_attempt_is_recorded(client, name):
     chat = asked(client, f"{name}/1", "a")
     with answering(client, f"{name}/*", generate, timeout=1, max_attempts=1):
         assert ended(chat) == [("a", "", "failed")]
+
+
+STEP = {"type": "start-step"}
+EARLIER = [chunk | {"toolCallId": "1-earlier-0"} for chunk in output("placed")]
+
+
+@pytest.mark.parametrize(
+    ("first", "last", "appended"),
+    [
+        (output("placed"), [], [STEP, *EARLIER, STEP]),
+        (output("placed"), output("placed"), []),
+        (output("placed"), tool_call("2", needs_approval=True), EARLIER),
+        (output("placed")[1:], [], output("placed")[1:]),
+    ],
+)
+def test_an_answer_keeps_the_protected_tools_of_earlier_attempts(client, name, first, last, appended):
+    def generate(_, question):
+        question.once("order", lambda: "placed")
+        yield from first if question.job.attempt == 1 else last
+        raise ProviderError(503 if question.job.attempt == 1 else 400)
+
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", generate, content_type=JSON):
+        ended(chat)
+        until(lambda: not scratch_of(client, chat))
+    [turn] = chat.read()
+    assert (turn.parts, turn.rejected) == ([*last, *appended], False)
+
+
+@pytest.mark.parametrize("is_approved", [False, True])
+@pytest.mark.parametrize(("is_protected", "ending"), [(False, "failed"), (True, "complete")])
+def test_no_attempt_follows_a_timeout_during_an_unprotected_tool(client, name, is_approved, is_protected, ending):
+    runs = []
+
+    async def tool():
+        runs.append("order")
+        if len(runs) == 1:
+            await asyncio.Event().wait()
+
+    async def generate(_, question):
+        if not question.decisions:
+            for chunk in tool_call("1", is_approved):
+                yield chunk
+        if question.decisions or not is_approved:
+            await (question.once("order", tool) if is_protected else tool())
+            yield "Done."
+
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", generate, content_type=JSON, timeout=2):
+        if is_approved:
+            ended(chat)
+            chat.decide("a", [{"toolCallId": "1", "approved": True}])
+        assert ended(chat)[-1][2] == ending
+    assert len(runs) == 1 + is_protected
+
+
+def test_a_result_without_json_is_returned_and_protects_no_tool(client, name, caplog):
+    result, results = {}, []
+    result["cycle"] = result
+
+    def generate(_, question):
+        results.extend([question.once("key", lambda: result), question.once("key", pytest.fail)])
+        yield {"type": "tool-output-error", "toolCallId": "1", "errorText": "no JSON"}
+        raise ProviderError(503)
+
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", generate, content_type=JSON):
+        assert ended(chat) == [("a", "", "failed")]
+    assert [each is result for each in results] == [True, True]
+    assert "its result has no JSON" in caplog.text
+
+
+def test_a_result_that_the_provider_has_refused_does_not_reach_it_again(client, name):
+    def generate(messages, question):
+        if question.decisions:
+            yield STEP
+            raise ProviderError(400)
+        yield from tool_call("1") if question.id == "a" else [messages[2]["content"]]
+
+    chat = asked(client, f"{name}/1", "a")
+    with answering(client, f"{name}/*", generate, content_type=JSON):
+        ended(chat)
+        chat.decide("a", [{"toolCallId": "1", "output": "too long"}])
+        chat.ask("b", "b")
+        assert ended(chat)[-1] == ("b", '[Tool error: order "The result was refused."]', "complete")

@@ -16,6 +16,7 @@ from holdfast._tool_results import ToolResult
 
 JSON = {"content_type": "application/json"}
 TOOL = {"type": "tool-output-available", "toolCallId": "c", "output": "ordered"}
+CALL = {"type": "tool-input-available", "toolCallId": "c", "input": {}}
 TOOL_AS_EVENT = f"data: {json.dumps(TOOL)}\n\n"
 
 
@@ -50,6 +51,8 @@ class Supervisor:
     protected: object = None
     final_mark: object = None
     failures: list = field(default_factory=list)
+    approved_calls: tuple = ()
+    guarded_calls: int = 0
 
     def protects(self, result):
         return result.output == self.protected
@@ -105,6 +108,12 @@ def test_source_without_output_gets_another_attempt(client, name):
     assert state(client, name) == ("", None)
 
 
+def test_framing_is_no_output(client, name):
+    kinds = ["start", "start-step", "text-start", "text-end", "message-metadata", "finish-step", "finish"]
+    with pytest.raises(HoldfastError, match="without any output"):
+        client.respond(name, [{"type": kind} for kind in kinds], **JSON)
+
+
 @pytest.mark.parametrize(
     "chunk",
     [
@@ -127,6 +136,7 @@ def test_failure_after_a_tool_is_final(client, name, chunk):
         (TOOL | {"preliminary": True}, {}),
         ({"type": "tool-result", "name": "an event of the application"}, {}),
         (SimpleNamespace(event_kind="function_tool_result", part=SimpleNamespace(outcome="denied")), {}),
+        (CALL, {}),
         (TOOL, {"retry_after_tools": True}),
     ],
 )
@@ -175,12 +185,28 @@ def test_death_after_a_tool_ends_the_response(client, proxy, proxied, url, name,
     assert "would repeat a tool" in caplog.text
 
 
-async def test_shutdown_after_a_tool_does_not_hide_it(client, aclient, name):
+def event_of_pydantic_ai(kind, **part):
+    return SimpleNamespace(event_kind=f"function_tool_{kind}", part=SimpleNamespace(tool_call_id="c", **part))
+
+
+@pytest.mark.parametrize(
+    ("chunks", "retry_after_tools", "ending"),
+    [
+        ([TOOL], False, "failed"),
+        ([CALL], False, "failed"),
+        ([event_of_pydantic_ai("call")], False, "failed"),
+        ([event_of_pydantic_ai("call"), event_of_pydantic_ai("result", outcome="denied")], False, "complete"),
+        ([CALL, {"type": "tool-approval-request", "toolCallId": "c"}], False, "complete"),
+        ([CALL], True, "complete"),
+    ],
+)
+async def test_shutdown_does_not_hide_a_tool(client, aclient, name, chunks, retry_after_tools, ending):
     subscribe(client, name, {"a": [1]})
     stop, endings = asyncio.Event(), []
 
     async def model():
-        yield TOOL
+        for chunk in chunks:
+            yield chunk
         worker.cancel()
         await asyncio.Event().wait()
 
@@ -189,11 +215,11 @@ async def test_shutdown_after_a_tool_does_not_hide_it(client, aclient, name):
         stop.set()
 
     async def handle(message, job):
-        await aclient.respond(name, model, job=job, **JSON)
+        await aclient.respond(name, model, job=job, encode=repr, retry_after_tools=retry_after_tools, **JSON)
 
     await asyncio.wait([worker := asyncio.create_task(aclient.work(name, handle))])
     await aclient.work(name, handle_again, stop=stop)
-    assert endings[0].close_reason == "failed"
+    assert endings[0].close_reason == ending
 
 
 def test_stop_is_found_by_the_claim_after_a_tool(client, name):

@@ -42,11 +42,12 @@ def test_last_part_of_a_ui_message_stream_decides_the_ending(client, name, form)
     for index, last in enumerate(failures):
         with pytest.raises(HoldfastError, match="source_failed"):
             client.respond(f"{name}/{index}", form([STEP, last]), encode=repr)
+    log = {"type": "log"}
     # Without a step, they are the application's own events.
-    assert client.respond(f"{name}/own", form(failures), encode=repr).close_reason == "complete"
-    for index, own in enumerate([[STEP, {"type": "log"}, {"type": "end-step"}], [STEP | {"name": "build"}, *failures]]):
+    assert client.respond(f"{name}/own", form([log, *failures]), encode=repr).close_reason == "complete"
+    for index, own in enumerate([[STEP, log, {"type": "end-step"}], [STEP | {"name": "build"}, log, *failures]]):
         assert client.respond(f"{name}/own-{index}", form(own), encode=repr).close_reason == "complete"
-    finished = [STEP, {"type": "finish", "finishReason": "stop"}]
+    finished = [STEP, log, {"type": "finish", "finishReason": "stop"}]
     assert client.respond(f"{name}/finished", form(finished), encode=repr).close_reason == "complete"
     cut = [STEP, {"type": "finish", "finishReason": "content-filter"}]
     assert client.respond(f"{name}/cut", form(cut), encode=repr).finish_reason == "content-filter"

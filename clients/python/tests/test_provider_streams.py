@@ -30,6 +30,11 @@ STREAMS = {
         response_event("completed"),
         response_event("incomplete", response={"incomplete_details": {"reason": "length"}}),
     ),
+    "Responses without sequence numbers": (
+        [{"type": "response.created", "response": {}}, {"type": "response.output_text.delta", "delta": "ab"}],
+        {"type": "response.completed"},
+        {"type": "response.incomplete", "response": {"incomplete_details": {"reason": "length"}}},
+    ),
     "Messages": (
         [
             {"type": "message_start", "message": {"role": "assistant"}},
@@ -68,3 +73,25 @@ def test_similar_events_of_the_application_are_only_data(client, name):
         stop_event("error"),
     ]
     assert client.respond(name, events, content_type="application/json").close_reason == "complete"
+
+
+@pytest.mark.parametrize(
+    ("opening", "content", "end"),
+    [
+        (chunk(role="assistant", content="", tool_calls=[]), chunk(tool_calls=[{"index": 0}]), chunk("stop")),
+        (
+            response_event("output_item.added", item={"type": "message"}),
+            response_event("output_item.added", item={"type": "function_call"}),
+            response_event("completed"),
+        ),
+        (
+            {"type": "message_start", "message": {"role": "assistant"}},
+            {"type": "content_block_start", "content_block": {"type": "thinking"}},
+            stop_event("end_turn"),
+        ),
+    ],
+)
+def test_events_without_content_are_no_output(client, name, opening, content, end):
+    with pytest.raises(HoldfastError, match="without any output"):
+        client.respond(f"{name}/empty", [opening, end], content_type="application/json")
+    assert client.respond(name, [opening, content, end], content_type="application/json").close_reason == "complete"

@@ -12,6 +12,7 @@ it has appended before our claim, its other appends name the incarnation that we
 closed stream cannot be discarded.
 
 After a tool has finished, an attempt claims its stream again. The next then closes the stream instead of discarding it.
+So does an attempt that is interrupted while a tool runs.
 """
 
 import asyncio
@@ -73,7 +74,13 @@ class JobAttempt:
 
     @property
     def is_last(self) -> bool:
-        return self.number >= self._max_attempts or self._has_used_tool or self._job._state.has_succeeded
+        return self.number >= self._max_attempts or self._would_repeat_tool or self._job._state.has_succeeded
+
+    @property
+    def _would_repeat_tool(self) -> bool:
+        """A tool has finished, or is running, so that an interruption leaves its outcome unknown."""
+        guarded = self._supervisor.guarded_calls if self._supervisor else 0
+        return self._has_used_tool or (not self._retry_after_tools and self._response.source.running_tools > guarded)
 
     async def run(self) -> Ending:
         with self._job._state.track(self._target.name, self):
@@ -96,7 +103,7 @@ class JobAttempt:
         if not self._seq or (state.is_running(self) and is_ending):
             return False
         # A later stage would hide the tool from the next attempt, and the interruption may have preceded its claim.
-        claim = target.claim(self._seq + (USED_TOOL if self._has_used_tool else stage))
+        claim = target.claim(self._seq + (USED_TOOL if self._would_repeat_tool else stage))
         # A client that is being closed has no shared requests any more.
         return await self._finds_closed(lambda: target.transport.send(claim))
 
@@ -130,8 +137,8 @@ class JobAttempt:
                 return await self._give_up(obstacle)
             await self._prevent_parking()
             try:
-                on_tool = None if self._retry_after_tools else self._record_tools
-                await self._response.copy(f"{self._seq}{FIRST_APPEND}", on_tool)
+                approved = self._supervisor.approved_calls if self._supervisor else []
+                await self._response.copy(f"{self._seq}{FIRST_APPEND}", self._record_tools, approved)
             except FailResponse as error:
                 return await self._fail_with_message(error)
             except Exception as error:  # noqa: BLE001
@@ -275,7 +282,8 @@ class JobAttempt:
     async def _record_tools(self, results: list[ToolResult]) -> None:
         """Makes this the last attempt, also if its process dies, unless all results are protected."""
         supervisor = self._supervisor
-        if self._has_used_tool or (supervisor and all(map(supervisor.protects, results))):
+        is_protected = supervisor and all(map(supervisor.protects, results))
+        if is_protected or self._has_used_tool or self._retry_after_tools:
             return
         self._has_used_tool = True
         pipeline = self._response.pipeline

@@ -94,7 +94,9 @@ class AsyncChat:
             record = log.message_of_record(asked)
             if asked.offset <= last.offset and (not record or record.offset > last.offset):
                 lacking.append(asked)
-        title = await log.title()
+        # A later title may tell of later turns.
+        titled = log if at is None else await ChatLog.open(self._call, 0, last.next)
+        title = await titled.title()
         turns = await load_turns(log, lacking)
         ended = [replace(turn, outcome=turn.outcome or {"closeReason": "abandoned"}) for turn in turns]
         body = encode([record_of(turn, title) for turn in ended], as_json=True)

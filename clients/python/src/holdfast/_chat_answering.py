@@ -84,6 +84,11 @@ class Answering:
         self._steps = Steps(self._call, asked)
         self._log = ChatLog(self._call)
         self.final_mark: object = FINAL_MARK if asked.token else None
+        self.approved_calls = [
+            decision["toolCallId"]
+            for decision in asked.question.get("decisions", ())
+            if decision.get("approved") and "output" not in decision and "errorText" not in decision
+        ]
 
     @operation
     async def run(self) -> None:
@@ -209,6 +214,10 @@ class Answering:
         turn.outcome = await store_ending(self._log, turn)
         if turn.asked.token:
             await self._remove([buffer_of(self._call.chat, turn.asked), Steps(self._call, turn.asked).stream])
+
+    @property
+    def guarded_calls(self) -> int:
+        return self._steps.unreported
 
     def protects(self, result: ToolResult) -> bool:
         return self._steps.protects(result)

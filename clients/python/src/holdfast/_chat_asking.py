@@ -1,5 +1,6 @@
 """Stores questions and decisions."""
 
+import re
 from typing import Any
 
 from ._chat_layout import Decision, Question, is_decision, is_id, new_token, problem_of_id
@@ -37,6 +38,7 @@ async def ask(call: ChatCall, id: str, input: object, parent: Any) -> None:
     """`parent` is `...` if it is absent."""
     token = new_token(call.chat)
     require_id(call.chat, id, token)
+    require(not re.fullmatch("decision-[0-9]+", id), f"the id {id} is reserved for a decision")
     encode(input, as_json=True)
     require(parent in (..., None) or is_id(parent), f"parent must be the id of a question or None, not {parent!r}")
     content = {"prompt" if isinstance(input, str) else "input": input, **_given(parent=parent)}

@@ -23,9 +23,20 @@ def without_rejected(branch: list[StoredTurn]) -> list[StoredTurn]:
     for turn in branch[:-1]:
         if "decisions" not in turn:
             is_dropped = bool(turn.get("rejected"))
-        if not is_dropped:
+        if is_dropped:
+            continue
+        if turn.get("rejected"):
+            kept.append(turn | {"decisions": [*map(_without_result, turn["decisions"])]})
+        else:
             kept.append(turn)
     return kept + branch[-1:]
+
+
+def _without_result(decision: Decision) -> Decision:
+    if "output" not in decision and "errorText" not in decision:
+        return decision
+    rest = {name: field for name, field in decision.items() if name != "output"}
+    return rest | {"errorText": "The result was refused."}
 
 
 def values_of_model(turn: StoredTurn) -> list[Any]:

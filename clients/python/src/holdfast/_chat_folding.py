@@ -7,9 +7,9 @@ from datetime import datetime
 from typing import Any
 
 from ._chat_buffers import load_buffers
-from ._chat_layout import SUBSTITUTE, Asked, Outcome, buffer_of, outcome_of
+from ._chat_earlier_tools import with_earlier_tools
+from ._chat_layout import STEPS, SUBSTITUTE, Asked, Outcome, buffer_of, fields_of, outcome_of
 from ._chat_log import ChatLog
-from ._chat_steps import Steps
 from ._chat_turns import LoadedTurn
 from ._chat_values import folded
 from ._chat_writes import SCRATCH_TTL, append_value, is_denial
@@ -114,12 +114,18 @@ async def fold(log: ChatLog, asked: Asked, on_refusal: OnRefusal | None = None) 
     """Follows the close of the buffer."""
     call = log.call
     stream = buffer_of(call.chat, asked)
-    buffers = await load_buffers(call.transport, [stream, stream + SUBSTITUTE])
+    buffers = await load_buffers(call.transport, [stream, stream + SUBSTITUTE, stream + STEPS])
     if substituted := buffers[stream + SUBSTITUTE].close_reason:
         return {"closeReason": substituted}
     # If the buffer is missing or open again, another client has folded it, and its ending counts.
     buffer = buffers[stream]
     close_reason = buffer.close_reason or "failed"
-    details = await Steps(call, asked).load_failure() if close_reason == "failed" else {}
+    entries = [fields_of(value) for value in buffers[stream + STEPS].values]
+    values = with_earlier_tools(buffer.values, entries)
+    failures = [fields_of(entry["failure"]) for entry in entries if "failure" in entry]
+    details = failures[-1] if failures and close_reason == "failed" else {}
+    # A question that has led to a tool call was not refused.
+    if len(values) > len(buffer.values):
+        details.pop("rejected", None)
     outcome = outcome_of(details | {"closeReason": close_reason})
-    return await store_ending(log, LoadedTurn(asked, buffer.values, outcome, buffer.attempt, buffer), on_refusal)
+    return await store_ending(log, LoadedTurn(asked, values, outcome, buffer.attempt, buffer), on_refusal)

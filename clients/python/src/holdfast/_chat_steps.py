@@ -1,4 +1,4 @@
-"""What the attempts of one answer pass on: the results of `once()`, and why the answer has failed."""
+"""What the attempts of one answer pass on: the results of `once()`, their tool calls, and why the answer has failed."""
 
 import asyncio
 import hashlib
@@ -7,7 +7,8 @@ import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
 from . import _json
 from ._chat_buffers import load_buffers
@@ -16,7 +17,7 @@ from ._chat_log import ChatLog
 from ._chat_turns import load_turn
 from ._chat_values import canonical_json
 from ._chat_writes import SCRATCH_TTL, ChatCall, append_value, delete_streams
-from ._errors import HoldfastError, require
+from ._errors import HoldfastError, InvalidRequest, require
 from ._job import Job
 from ._runtime import Coro, application_loop, call_back, log, run_async, run_blocking, running_loop, spawn, until
 from ._tool_results import ToolResult
@@ -29,12 +30,22 @@ Once = Callable[[object, Step], Any]
 _THROWN = ""
 
 
+class _Finished(NamedTuple):
+    result: Callable[[], object]
+    """Returns a copy of the result, if that has JSON."""
+    is_stored: bool
+
+
+class _Unclaimed(NamedTuple):
+    key: str
+    json: str
+
+
 @dataclass
 class _Run:
     """The calls of `once()` that have the same key."""
 
-    task: asyncio.Task[tuple[bytes, bool]]
-    """Has the JSON of the result, and whether that is stored."""
+    task: asyncio.Task[_Finished]
     abandoned: asyncio.Event
     callers: int = 0
 
@@ -53,8 +64,10 @@ class Steps:
         """The attempt is over, so no further step may begin."""
         self._runs: dict[str, _Run] = {}
         self._writes: list[asyncio.Task[bool]] = []
-        self._unclaimed: list[str] = []
+        self._unclaimed: list[_Unclaimed] = []
         """What `once()` has returned or raised, and no tool has reported yet."""
+        self._unsettled = 0
+        """The calls of `once()` that are running or were cancelled."""
         # A source may run in any thread.
         self._lock = threading.Lock()
         self._entries: list[dict[str, Any]] | None = None
@@ -82,6 +95,11 @@ class Steps:
 
         return once
 
+    @property
+    def unreported(self) -> int:
+        """The calls of `once()` whose tools have not reported a result."""
+        return self._unsettled + len(self._unclaimed)
+
     def begin_output(self) -> None:
         """The calls so far were not those of tools, so they must not protect a tool that has the same result."""
         with self._lock:
@@ -92,17 +110,18 @@ class Steps:
         try:
             reported = _THROWN if result.is_error else canonical_json(result.output)
             with self._lock:
-                self._unclaimed.remove(reported)
+                index = [call.json for call in self._unclaimed].index(reported)
+                key = self._unclaimed.pop(index).key
         except ValueError:
             return False
+        if result.chunk:
+            # The next attempt discards these chunks, and may not call the tool again.
+            chunks = [result.call, result.chunk] if result.call else [result.chunk]
+            self._begin_write({"tool": {"key": key, "chunks": chunks}})
         return True
 
     async def store_failure(self, details: dict[str, Any]) -> None:
         await self._store({"failure": details})
-
-    async def load_failure(self) -> dict[str, Any]:
-        entries = await self._load()
-        return next((fields_of(entry["failure"]) for entry in reversed(entries) if "failure" in entry), {})
 
     async def end(self) -> None:
         """Precedes the deletion of the stream, which a step that finishes later must not create again."""
@@ -113,6 +132,7 @@ class Steps:
     async def _once(self, key: str, step: Step, job: Job) -> Any:
         run = self._runs.get(key) or self._begin(key, step, job)
         run.callers += 1
+        self._unsettled += 1
         try:
             await asyncio.wait([run.task])
         finally:
@@ -120,20 +140,21 @@ class Steps:
             if not run.callers:
                 run.abandoned.set()
         error = run.task.exception()
+        self._unsettled -= 1
         if isinstance(error, _StepFailed):
-            self._offer(_THROWN)
+            self._offer(key, _THROWN)
             error = error.__cause__
         if error:
             raise error
-        json, is_stored = run.task.result()
-        result = _json.parse(json)
-        if is_stored:
-            self._offer(canonical_json(result))
+        finished = run.task.result()
+        result = finished.result()
+        if finished.is_stored:
+            self._offer(key, canonical_json(result))
         return result
 
-    def _offer(self, result: str) -> None:
+    def _offer(self, key: str, json: str) -> None:
         with self._lock:
-            self._unclaimed.append(result)
+            self._unclaimed.append(_Unclaimed(key, json))
 
     def _begin(self, key: str, step: Step, job: Job) -> _Run:
         def forget_failure(task: asyncio.Task[Any]) -> None:
@@ -147,27 +168,31 @@ class Steps:
         self._runs[key] = run
         return run
 
-    async def _run(self, key: str, step: Step, job: Job, abandoned: asyncio.Event) -> tuple[bytes, bool]:
+    async def _run(self, key: str, step: Step, job: Job, abandoned: asyncio.Event) -> _Finished:
         try:
             if self._entries is None:
                 self._entries = await self._load()
             for entry in self._entries:
                 if entry.get("key") == key:
-                    return _json.serialize(entry.get("result")), True
+                    return _Finished(partial(_json.parse, _json.serialize(entry.get("result"))), True)
             if self.is_interrupted or job.cancelled.is_set() or abandoned.is_set():
                 raise HoldfastError("job_interrupted", "the attempt has ended, and another may be running")
             idempotency_key = hashlib.sha256(f"{self._buffer}\n{key}".encode()).hexdigest()[:32]
             result = await _call_step(step, idempotency_key, abandoned)
         except Exception as error:
             raise _StepFailed from error
-        json = encode(result, as_json=True)
-        # An error here would tell the model that the step has failed.
+        # An error from here on would tell the model that the step has failed.
+        try:
+            json = encode(result, as_json=True)
+        except InvalidRequest as error:
+            log.error("a step of %r protects no tool, because its result has no JSON: %s", self._buffer, error)
+            return _Finished(lambda: result, False)
         is_stored = await self._store({"key": key, "result": result})
         if is_stored and self.is_interrupted:
             # The TTL covers a failure.
             with suppress(HoldfastError):
                 await self._remove_if_ended()
-        return json, is_stored
+        return _Finished(partial(_json.parse, json), is_stored)
 
     async def _remove_if_ended(self) -> None:
         """The job may have ended while a step of this attempt was running, and nothing else would remove its result."""
@@ -178,7 +203,10 @@ class Steps:
 
     async def _store(self, entry: dict[str, Any]) -> bool:
         """Returns whether the entry is known to be stored. A cancellation does not end the write."""
+        write = self._begin_write(entry)
+        return write is not None and await asyncio.shield(write)
 
+    def _begin_write(self, entry: dict[str, Any]) -> asyncio.Task[bool] | None:
         async def append() -> bool:
             try:
                 await append_value(self._call, self.stream, entry, headers)
@@ -188,11 +216,11 @@ class Steps:
             return True
 
         if self._has_ended or self._call.transport.is_closed:
-            return False
+            return None
         headers = {"stream-create": "true", "stream-ttl": str(SCRATCH_TTL)}
         write = spawn(append())
         self._writes.append(write)
-        return await asyncio.shield(write)
+        return write
 
     async def _load(self) -> list[dict[str, Any]]:
         buffers = await load_buffers(self._call.transport, [self.stream])

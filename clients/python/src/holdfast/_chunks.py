@@ -4,9 +4,9 @@ from collections.abc import Callable
 from typing import Any
 
 from ._errors import HoldfastError, InvalidRequest, invalid
-from ._parts import PartWatcher
-from ._provider_streams import ProviderWatcher, json_of_provider, text_of_provider
-from ._tool_results import ToolResult
+from ._parts import PartWatcher, is_framing
+from ._provider_streams import ProviderWatcher, has_content, json_of_provider, text_of_provider
+from ._tool_results import RunningTools, ToolResult, fields_of_chunk
 from ._wire import encode, well_formed
 
 Encode = Callable[[Any], object]
@@ -15,6 +15,8 @@ Encode = Callable[[Any], object]
 class Chunks:
     def __init__(self, as_json: bool, convert: Encode | None, is_prose: bool = False) -> None:
         self.has_output = False
+        """The source has yielded more than the chunks that frame an answer."""
+        self.tools = RunningTools()
         self._as_json = as_json
         self._convert = convert
         self._is_prose = is_prose
@@ -31,13 +33,16 @@ class Chunks:
         self._is_of_provider = self._provider.observe(chunk)
         if self._is_prose and isinstance(chunk, str):
             return []
-        return self._parts.observe(chunk)
+        self.tools.observe(fields_of_chunk(chunk))
+        return [self.tools.with_call(result) for result in self._parts.observe(chunk)]
 
     def data_of(self, chunk: object) -> bytes:
         """The result is empty if there is nothing to store."""
         data = self._encode(chunk)
-        if data:
-            self.has_output = True
+        if data and not self.has_output:
+            # An encoder may derive its output from any event of a provider.
+            is_raw_event = self._is_of_provider and not self._convert
+            self.has_output = has_content(chunk) if is_raw_event else not is_framing(chunk)
         return data
 
     def require_finished(self) -> None:

@@ -40,6 +40,14 @@ class Supervisor(Protocol):
     def final_mark(self) -> object:
         """Is appended to a JSON response once no attempt can replace it, unless it is `None`."""
 
+    @property
+    def approved_calls(self) -> list[str]:
+        """The calls that the source runs because a user has approved them."""
+
+    @property
+    def guarded_calls(self) -> int:
+        """The number of unfinished tools that another attempt may safely call again."""
+
     def protects(self, result: ToolResult) -> bool:
         """Whether another attempt would get this result without running the tool."""
 

@@ -10,7 +10,7 @@ from weakref import WeakSet
 from . import _json
 from ._errors import HoldfastError
 from ._finish_reasons import failure_of_reason
-from ._tool_results import ToolResult, tool_result_of
+from ._tool_results import ToolResult, fields_of_chunk, tool_result_of
 
 # By type. One of the fields must be present, which distinguishes them from an application's own events. They are those
 # of OpenAI's Responses API, of the AI SDK's protocol, and of AG-UI.
@@ -23,6 +23,8 @@ _SSE_EVENT = re.compile(r'^data: ?(\{"type": ?"(?:start-step|finish|abort|error|
 # These need no parser, so they also count if the rest of the event is in another chunk.
 _FAILURE_AS_SSE = re.compile(r'^data: ?\{"type": ?"(error", ?"errorText"|RUN_ERROR")', re.MULTILINE)
 _TOOL_AS_SSE = re.compile(r'^data: ?(\{"type": ?"tool-output-(available|error)".*)', re.MULTILINE)
+# The types that a stream has even if the model writes nothing.
+_FRAMING = re.compile("start|finish|(start|finish)-step|text-(start|end)|message-metadata|error|abort")
 
 PROSE_SOURCES = WeakSet[Callable[[], object]]()
 """The source functions whose strings a model has written. A user can make those look like server-sent events."""
@@ -31,6 +33,11 @@ PROSE_SOURCES = WeakSet[Callable[[], object]]()
 def is_prose(source: object) -> bool:
     # Other sources may not be hashable.
     return inspect.isfunction(source) and source in PROSE_SOURCES
+
+
+def is_framing(chunk: object) -> bool:
+    kind = fields_of_chunk(chunk).get("type")
+    return isinstance(kind, str) and bool(_FRAMING.fullmatch(kind))
 
 
 def _events_of(text: str) -> Iterator[Mapping[str, Any]]:
@@ -74,7 +81,7 @@ class PartWatcher:
             return self._observe_events(chunk.decode(errors="replace")) if chunk.startswith(b"data:") else []
         if isinstance(chunk, str):
             return self._observe_events(chunk) if chunk.startswith("data:") else []
-        fields = chunk if isinstance(chunk, dict) else getattr(chunk, "__dict__", {})
+        fields = fields_of_chunk(chunk)
         self.failure = self.failure or self._failure_of(fields, chunk)
         result = tool_result_of(fields)
         return [result] if result else []

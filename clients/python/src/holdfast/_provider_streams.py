@@ -54,6 +54,16 @@ def json_of_provider(value: object) -> object:
     return dump(mode="json", by_alias=True, exclude_unset=True, exclude={"snapshot"}, warnings=False)
 
 
+def has_content(value: object) -> bool:
+    """Whether an event has text, reasoning or a tool call."""
+    event = json_of_provider(value)
+    delta = _field(_choice_of(event), "delta")
+    fields = delta if isinstance(delta, dict) else getattr(delta, "__dict__", {})
+    has_delta = any(field for name, field in fields.items() if name != "role")
+    block = _field(event, "item", "type") or _field(event, "content_block", "type")
+    return bool(text_of_provider(event)) or has_delta or block not in (None, "text", "message")
+
+
 def _is_proof(event: object) -> bool:
     """Whether only a provider's stream has this event. The first chunk of Azure has an empty `object`."""
     if isinstance(_field(event, "choices"), list):
@@ -62,6 +72,9 @@ def _is_proof(event: object) -> bool:
     kind = _field(event, "type")
     if kind == "message_start":
         return bool(_field(event, "message", "role") == "assistant")
+    # llama.cpp sends no sequence numbers.
+    if kind in _RESPONSE_TEXTS or (kind == "response.created" and _field(event, "response") is not None):
+        return True
     return isinstance(kind, str) and kind.startswith("response.") and _field(event, "sequence_number") is not None
 
 

@@ -1,7 +1,7 @@
 """Streams a response: creates its stream, claims it, copies a source into it, and closes it."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -62,13 +62,13 @@ class Response:
         if self.on_created:
             await call_back(self.on_created, in_caller=True)
 
-    async def copy(self, first_seq: str, on_tool: ToolListener | None = None) -> None:
+    async def copy(self, first_seq: str, on_tool: ToolListener | None = None, approved: Sequence[str] = ()) -> None:
         """Returns when the source has ended or the writer has failed. It raises only the application's exceptions."""
         pipeline = Pipeline(self.target, application_loop.get(), max_silence=_KEEP_ALIVE_INTERVAL, first_seq=first_seq)
         self.pipeline = pipeline
         await self.announce()
         try:
-            await until(self.source.copy(pipeline, on_tool), pipeline.ended)
+            await until(self.source.copy(pipeline, on_tool, approved), pipeline.ended)
         except Exception as error:
             failure = failure_in(error)
             if failure and failure is not error:

@@ -2,7 +2,7 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, AsyncExitStack, ExitStack
 
 from ._chunks import Chunks
@@ -62,18 +62,31 @@ class Copier:
         self._in_caller = in_caller
         self._is_used = False
         self._on_tool: ToolListener | None = None
+        self._approved_calls: Sequence[str] = ()
 
     @property
     def has_output(self) -> bool:
         return self._chunks.has_output
 
-    async def copy(self, pipeline: Pipeline, on_tool: ToolListener | None) -> None:
+    @property
+    def running_tools(self) -> int:
+        return len(self._chunks.tools)
+
+    async def copy(self, pipeline: Pipeline, on_tool: ToolListener | None, approved_calls: Sequence[str]) -> None:
         self._on_tool = on_tool
+        self._approved_calls = approved_calls
         source = self._source
         is_async = inspect.iscoroutinefunction(source) or inspect.isasyncgenfunction(source)
         start = self._start_async if is_async or isinstance(source, AsyncIterable) else self._start
         self._is_used = True
-        await call_back(start, pipeline, on_cancel=pipeline.seal, in_caller=self._in_caller)
+        try:
+            await call_back(start, pipeline, on_cancel=pipeline.seal, in_caller=self._in_caller)
+        except Exception:
+            # A source that fails by itself has reported the tools that it has run.
+            if not pipeline.ended.is_set():
+                self._chunks.tools.clear()
+            raise
+        self._chunks.tools.clear()
         if rest := self._chunks.rest():
             await pipeline.put(rest)
         self._chunks.require_finished()
@@ -115,11 +128,13 @@ class Copier:
             if not isinstance(source, AsyncIterable):
                 return await in_thread(self._copy_blocking, source, pipeline)
             stack.push_async_callback(_close_async, source)
+            self._chunks.tools.expect(self._approved_calls)
             count = 0
             async for chunk in source:
                 results = self._chunks.observe(chunk)
                 if results and self._on_tool:
                     await run_async(until(self._on_tool(results), pipeline.ended))
+                self._chunks.tools.finish(results)
                 if not (data := self._chunks.data_of(chunk)):
                     pipeline.check()
                 elif not pipeline.try_put(data):
@@ -136,10 +151,12 @@ class Copier:
                 raise invalid(f"the source function must return an iterable, not {type(source).__name__}")
             stack.callback(_close, source)
             _require_chunks(source)
+            self._chunks.tools.expect(self._approved_calls)
             for chunk in [source] if isinstance(source, str | bytes | bytearray) else source:
                 results = self._chunks.observe(chunk)
                 if results and self._on_tool:
                     _wait_for(until(self._on_tool(results), pipeline.ended))
+                self._chunks.tools.finish(results)
                 if data := self._chunks.data_of(chunk):
                     pipeline.put_blocking(data)
                 else:

@@ -3,13 +3,14 @@
 # mypy: disable-error-code="import-not-found"
 
 import json
+import sys
 from collections.abc import AsyncGenerator, AsyncIterable
 from contextlib import aclosing
 from typing import Any
 
 from pydantic_ai import AgentRunResultEvent, DeferredToolResults, ToolDenied
 from pydantic_ai.agent import AbstractAgent
-from pydantic_ai.capabilities import ReinjectSystemPrompt
+from pydantic_ai.capabilities import Hooks, ReinjectSystemPrompt
 from pydantic_ai.exceptions import UsageLimitExceeded
 from pydantic_ai.messages import BinaryContent, ModelResponse
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter, VercelAIEventStream
@@ -25,8 +26,6 @@ from ._finish_reasons import failure_of_reason
 __all__ = ["run_agent", "run_arguments_of"]
 
 _SDK_VERSION = 7
-# The chunks that precede the model's first output.
-_OPENINGS = ("start", "start-step", "finish-step")
 # The models for tests report no finish reason.
 _MOCK_PROVIDERS = (None, "function", "test")
 
@@ -58,9 +57,10 @@ async def run_agent(
     `options` are those of `agent.run_stream_events()`, such as `deps` or `model`.
     """
     arguments = run_arguments_of(question) | options
-    # An agent adds its system prompt only to an empty history.
-    arguments["capabilities"] = [ReinjectSystemPrompt(), *(options.get("capabilities") or ())]
     run = _Run()
+    hooks = Hooks(after_model_request=run.note_model)
+    # An agent adds its system prompt only to an empty history.
+    arguments["capabilities"] = [ReinjectSystemPrompt(), hooks, *(options.get("capabilities") or ())]
     async with agent.run_stream_events(**arguments) as events, aclosing(run.chunks_of(events)) as chunks:
         async for chunk in chunks:
             yield chunk
@@ -74,10 +74,13 @@ class _Run:
     def __init__(self) -> None:
         self.failure: Exception | None = None
         """Pydantic AI would turn it into a chunk, which shows its message to the page, and hides its status."""
+        self._model: object = None
+
+    async def note_model(self, _: object, /, *, request_context: Any, response: ModelResponse) -> ModelResponse:
+        self._model = request_context.model
+        return response
 
     async def chunks_of(self, events: AsyncIterable[Any]) -> AsyncGenerator[dict[str, Any], None]:
-        # A question counts as rejected only if its answer has stored nothing.
-        withheld = []
         has_step = False
         async with aclosing(VercelAIEventStream(sdk_version=_SDK_VERSION).transform_stream(self._watch(events))) as all:
             async for each in all:
@@ -87,26 +90,40 @@ class _Run:
                 # The page has an approved call already.
                 if each.type == "tool-input-available" and not has_step:
                     continue
-                withheld.append(json.loads(each.encode(_SDK_VERSION)))
-                while withheld and each.type not in _OPENINGS:
-                    yield withheld.pop(0)
+                yield json.loads(each.encode(_SDK_VERSION))
 
     async def _watch(self, events: AsyncIterable[Any]) -> AsyncGenerator[Any, None]:
         try:
             async for event in events:
                 if isinstance(event, AgentRunResultEvent):
-                    self.failure = _failure_of(event.result.response)
+                    self.failure = _failure_of(event.result.response, self._model)
                 yield event
         except Exception as error:
             self.failure = error
             raise
 
 
-def _failure_of(response: ModelResponse) -> Exception | None:
+def _assumes_stop(model: Any, response: ModelResponse) -> bool:
+    """Whether Pydantic AI reports `stop` for a stream that was truncated, as it does for Chat Completions."""
+    if hasattr(model, "wrapped"):
+        return _assumes_stop(model.wrapped, response)
+    if hasattr(model, "models"):
+        return any(_assumes_stop(fallback, response) for fallback in model.models)
+    # Importing it would require OpenAI's SDK.
+    openai = sys.modules.get("pydantic_ai.models.openai")
+    if not openai or not isinstance(model, openai.OpenAIChatModel):
+        return False
+    # Snowflake sends no finish reason for some models.
+    return bool(model.system == response.provider_name != "snowflake")
+
+
+def _failure_of(response: ModelResponse, model: object) -> Exception | None:
     if not response.finish_reason and response.provider_name in _MOCK_PROVIDERS:
         return None
     # Pydantic AI maps some of the provider's failures to `stop`, and knows others that the table lacks.
     original = (response.provider_details or {}).get("finish_reason")
+    if not original and response.finish_reason == "stop" and _assumes_stop(model, response):
+        return failure_of_reason(None)
     failure = failure_of_reason(original or response.finish_reason)
     return failure or failure_of_reason(response.finish_reason or original)
 
