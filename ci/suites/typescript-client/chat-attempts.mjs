@@ -5,7 +5,7 @@ import { it } from "node:test";
 import { FailResponse, requireFinished } from "@holdfast/client";
 
 import { answersOf, AS_JSON, chatWith, echo, ended, isEndOf, leftovers, namesBelow, take, work, workUntilDeath } from "./chats.mjs";
-import { gate, read } from "./cluster.mjs";
+import { during, gate, read } from "./cluster.mjs";
 import { never } from "./servers.mjs";
 
 const resultOf = (output, toolCallId = "call") => ({ type: "tool-output-available", toolCallId, output });
@@ -163,13 +163,13 @@ export function attempts() {
   });
 
   it("ends an answer that a limit has cut as failed, with its reason and its text", async (test) => {
-    const chat = await chatWith("limited/1", "a", "b");
+    const chat = await chatWith("cut-chats/1", "a", "b");
     let calls = 0;
     function* generate(messages) {
       yield* ++calls === 1 ? ["Once upon"] : echo(messages);
       requireFinished(calls === 1 ? "length" : "stop");
     }
-    const following = take(chat.follow(), isEndOf("a"));
+    const following = take(chat.follow({ signal: during(test) }), isEndOf("a"));
     const errors = work(test, chat, generate);
     assert.deepEqual(await ended(chat), [["a", "Once upon", "failed"], ["b", "u:a a:Once upon u:b", "complete"]]);
     assert.deepEqual([(await outcomes(chat))[0], (await following).at(-1).answer.finishReason, errors], [["failed", "length", undefined], "length", []]);

@@ -25,6 +25,8 @@ _FAILURE_AS_SSE = re.compile(r'^data: ?\{"type": ?"(error", ?"errorText"|RUN_ERR
 _TOOL_AS_SSE = re.compile(r'^data: ?(\{"type": ?"tool-output-(available|error)".*)', re.MULTILINE)
 # The types that a stream has even if the model writes nothing.
 _FRAMING = re.compile("start|finish|(start|finish)-step|text-(start|end)|message-metadata|error|abort")
+# An application's own events of those types have other fields.
+_FRAMING_FIELDS = re.compile("type|id|reason|(?i:message_?id|(message|provider)_?metadata|finish_?reason|error_?text)")
 
 PROSE_SOURCES = WeakSet[Callable[[], object]]()
 """The source functions whose strings a model has written. A user can make those look like server-sent events."""
@@ -36,8 +38,11 @@ def is_prose(source: object) -> bool:
 
 
 def is_framing(chunk: object) -> bool:
-    kind = fields_of_chunk(chunk).get("type")
-    return isinstance(kind, str) and bool(_FRAMING.fullmatch(kind))
+    fields = fields_of_chunk(chunk)
+    kind = fields.get("type")
+    if not isinstance(kind, str) or not _FRAMING.fullmatch(kind):
+        return False
+    return all(value is None or _FRAMING_FIELDS.fullmatch(str(name)) for name, value in fields.items())
 
 
 def _events_of(text: str) -> Iterator[Mapping[str, Any]]:
