@@ -6,7 +6,7 @@ import { it } from "node:test";
 import { AS_JSON, chatWith, ended, holdfast, isEndOf, leftovers, take, work } from "./chats.mjs";
 import { create, range, read } from "./cluster.mjs";
 
-const { joinDeltas, restOf, sizeOf } = await import(new URL("chat/values.js", import.meta.resolve("@holdfast/client")));
+const { joinDeltas, restOf, sizeOf } = await import(new URL("chat_values.js", import.meta.resolve("@holdfast/client")));
 const fixtures = JSON.parse(readFileSync(new URL("chats.json", import.meta.url), "utf8"));
 
 async function store({ name, contentType, values, closeReason }) {

@@ -1,9 +1,9 @@
 // The entry point: a client of one cluster.
 import { cancel, type CancelOptions } from "./cancel.js";
-import type { Generate } from "./chat/answering.js";
-import { Chat, type ChatOptions } from "./chat/chat.js";
-import { Chats } from "./chat/chats.js";
-import { answer, type AnswerOptions, type AnswerWebhookOptions, type Receiver } from "./chat/worker.js";
+import type { Generate } from "./chat_answering.js";
+import { Chat, type ChatOptions } from "./chat.js";
+import { Chats } from "./chats.js";
+import { answer, type AnswerOptions, type AnswerWebhookOptions, type Receiver } from "./chat_worker.js";
 import { fetchWith } from "./fetch.js";
 import { fork, type ForkOptions } from "./fork.js";
 import { HoldfastReader, TRANSPORT } from "./holdfast_reader.js";

@@ -1,5 +1,5 @@
 // A client that only reads. A page that imports nothing else is spared the code of writers and workers.
-import { ChatReader } from "./chat/reader.js";
+import { ChatReader } from "./chat_reader.js";
 import { type Feed, HttpFeed } from "./feed.js";
 import { Follow, type FollowOptions } from "./follow.js";
 import { History, type HistoryOptions } from "./history.js";

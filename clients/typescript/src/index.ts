@@ -1,15 +1,15 @@
 // The public names of the package.
 export type { CancelOptions } from "./cancel.js";
-export type { Generate, QuestionContext } from "./chat/answering.js";
-export type { AskOptions, Chat, ChatForkOptions, ChatOptions, DecideOptions } from "./chat/chat.js";
-export type { ChatListOptions, Chats, ListedChat } from "./chat/chats.js";
-export type { ChatMessage } from "./chat/conversation.js";
-export type { Decision, Outcome, Question } from "./chat/layout.js";
-export type { AnswerUpdate, ChatEvent, ChatFollowOptions, ChatReader, ChatReadOptions } from "./chat/reader.js";
-export type { Once } from "./chat/steps.js";
-export type { StoredTurn, Turn } from "./chat/turns.js";
-export type { AnswerContent } from "./chat/values.js";
-export type { AnswerOptions, AnswerWebhookOptions, Receiver } from "./chat/worker.js";
+export type { Generate, QuestionContext } from "./chat_answering.js";
+export type { AskOptions, Chat, ChatForkOptions, ChatOptions, DecideOptions } from "./chat.js";
+export type { ChatListOptions, Chats, ListedChat } from "./chats.js";
+export type { ChatMessage } from "./chat_conversation.js";
+export type { Decision, Outcome, Question } from "./chat_layout.js";
+export type { AnswerUpdate, ChatEvent, ChatFollowOptions, ChatReader, ChatReadOptions } from "./chat_reader.js";
+export type { Once } from "./chat_steps.js";
+export type { StoredTurn, Turn } from "./chat_turns.js";
+export type { AnswerContent } from "./chat_values.js";
+export type { AnswerOptions, AnswerWebhookOptions, Receiver } from "./chat_worker.js";
 export { HoldfastError } from "./error.js";
 export { FailResponse } from "./failure.js";
 export { requireFinished } from "./finish_reasons.js";
