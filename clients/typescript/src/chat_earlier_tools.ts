@@ -1,5 +1,5 @@
-// Keeps the tools of discarded attempts in an answer. Otherwise neither the user nor the next model would learn of their
-// effects.
+// Keeps the tools of discarded attempts in an answer. Otherwise neither the user nor the next model would learn of
+// their effects.
 import { fieldsOf } from "./chat_layout.js";
 import { canonicalJson, type Entry } from "./chat_steps.js";
 import { OpenCalls } from "./chat_tool_calls.js";
