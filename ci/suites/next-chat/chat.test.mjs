@@ -197,7 +197,8 @@ describe("the page", () => {
     assert.deepEqual(retry.messages, first.messages);
     await window.shows("Order it", `${order("Ordered")}Anew`);
     retry.finish();
-    await window.keeps("Order it", `${order("Ordered")}Anew`);
+    // The answer keeps the protected tool that only the first attempt has called.
+    await window.keeps("Order it", `${order("Ordered")}Anew[Search for “sea”: 2 found]`);
     assert.equal(orders(), 1);
   });
 
