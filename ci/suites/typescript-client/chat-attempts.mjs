@@ -77,7 +77,11 @@ export function attempts() {
 
   const callOf = (toolCallId) => ({ type: "tool-input-available", toolCallId, toolName: "order", input: {} });
 
-  for (const [id, second] of [["refused", () => Promise.reject(withStatus(400))], ["other", () => ["Which book?"]]]) {
+  for (const [id, second, options] of [
+    ["refused", () => Promise.reject(withStatus(400))],
+    ["other", () => ["Which book?"]],
+    ["idempotent", () => ["Which book?"], { retryAfterTools: true }],
+  ]) {
     it(`keeps a protected tool that the last attempt does not call: ${id}`, async (test) => {
       const chat = await chatWith(`earlier-${id}/1`, "a", "b");
       async function* first(once) {
@@ -86,7 +90,7 @@ export function attempts() {
         throw new Error("overloaded");
       }
       const generate = (messages, _, { id, once, job }) => (id === "b" ? echo(messages) : job.attempt === 1 ? first(once) : second());
-      work(test, chat, generate, AS_JSON);
+      work(test, chat, generate, { ...AS_JSON, ...options });
       assert.match((await ended(chat))[1][1], /^u:a a:.*Tool call: order.*Tool result: order "A-1"] u:b$/s);
     });
   }

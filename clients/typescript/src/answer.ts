@@ -261,7 +261,8 @@ export class JobResponse implements ResponseAttempt {
     let isWriting = false;
     let failure: FailResponse | undefined;
     const onTool = async (result: ToolResult) => {
-      if (options.retryAfterTools || this.#hasUsedTool || supervisor?.protects(result)) return;
+      // The supervisor also keeps a protected result for the answer, so it precedes the option.
+      if (this.#hasUsedTool || supervisor?.protects(result) || options.retryAfterTools) return;
       isWriting = true;
       await this.#recordTool(stream, writer);
       isWriting = false;
