@@ -45,7 +45,7 @@ export function storedTurnOf({ asked, values, outcome }: LoadedTurn): StoredTurn
 
 /**
  * Whether the close of a buffer is the ending of its turn. Any other is followed by a record, for which readers wait:
- * whoever has seen an ending can then fork or export it. A buffer that a late stop has created is never believed.
+ * a fork or an export after an ending then contains the answer. A buffer that a late stop has created is ignored.
  */
 export function isEnding({ token }: Asked, closeReason: Outcome["closeReason"]): boolean {
   return !token || closeReason === "abandoned";

@@ -90,7 +90,7 @@ class Page:
 def is_ending(asked: Asked, close_reason: str | None) -> bool:
     """Whether the close of a buffer is the ending of its turn.
 
-    Any other is followed by a record, for which readers wait: whoever has seen an ending can then fork or export it. A
+    Any other is followed by a record, for which readers wait: a fork or an export after an ending then contains it. A
     buffer that a late stop has created is never believed.
     """
     return close_reason is not None and (not asked.token or close_reason == "abandoned")
