@@ -123,12 +123,13 @@ mod in_a_bucket {
             let mut load = Workload::start(&authorities, 4).await;
             load.progress(1500, "three nodes").await;
             let first = servers[0].write_config().unwrap();
-            // A restore verifies the backup before it looks for a running owner.
+            // Writers would keep the object store so busy that every request of the restore waits for seconds.
+            load.stop().await;
+            // Without a complete backup, the restore would be rejected for that reason.
             wait_for_backup(&servers).await;
             let other = folder.path().join("beside").display().to_string();
             let beside = holdfast(&["restore", "--yes", "--config", &first, "--data-dir", &other]).await;
             beside.assert(2, &["is still running"]);
-            load.stop().await;
             for server in &servers {
                 moved(server).await;
             }
@@ -258,7 +259,7 @@ mod in_a_bucket {
     #[test]
     fn three_processes_share_a_bucket_and_lose_nothing_while_they_are_killed() {
         run(async {
-            let moto = Moto::shared();
+            let moto = Moto::separate();
             let folder = tempfile::tempdir().unwrap();
             let s3 = section(&moto, "three");
             let mut servers = cluster(folder.path(), &format!("[cold]\nbackend = \"s3\"\n{SOON}{s3}"));

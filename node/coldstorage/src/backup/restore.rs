@@ -102,7 +102,7 @@ pub async fn dry_run(
     if !is_clone {
         check_retention(config, &backup, &mut found).await?;
     }
-    rehearsal::rehearse(config, &backup, &request, &mut found, progress).await?;
+    rehearsal::rehearse(config, &backup, &request, None, &mut found, progress).await?;
     Ok(found)
 }
 
@@ -127,7 +127,7 @@ pub async fn prepare(
     let mut rehearsals = 1..REHEARSALS_MAX;
     let carried: Carried = loop {
         check_retention(config, &backup, &mut found).await?;
-        let carried = rehearsal::rehearse(config, &backup, &request, &mut found, progress).await?;
+        let carried = rehearsal::rehearse(config, &backup, &request, Some(&silence), &mut found, progress).await?;
         if !progress.confirm(&found) {
             return Err(RestoreError::Cancelled);
         }

@@ -36,21 +36,26 @@ pub(crate) struct Moto {
 impl Moto {
     /// The running server, or a new one, with the bucket `bucket`.
     pub(crate) fn shared() -> Arc<Moto> {
-        if let Ok(endpoint) = env::var(ENDPOINT) {
-            return Arc::new(Moto {
-                server: None,
-                port: 0,
-                endpoint,
-                prefix: env::var(PREFIX).unwrap_or_default(),
-            });
-        }
         let mut running = RUNNING.lock().unwrap();
         if let Some(moto) = running.upgrade() {
             return moto;
         }
-        let moto = Arc::new(Moto::start(None));
+        let moto = Arc::new(Moto::separate());
         *running = Arc::downgrade(&moto);
         moto
+    }
+
+    /// A new server, for a test whose load would make the requests of other tests wait.
+    pub(crate) fn separate() -> Moto {
+        let Ok(endpoint) = env::var(ENDPOINT) else {
+            return Moto::start(None);
+        };
+        Moto {
+            server: None,
+            port: 0,
+            endpoint,
+            prefix: env::var(PREFIX).unwrap_or_default(),
+        }
     }
 
     /// A separate server with TLS, which writes its certificates to `folder` (see `ci/harness/s3/moto`).

@@ -65,7 +65,7 @@ pub async fn prepare_clone(
     };
     for attempt in 1.. {
         let copying = async {
-            let carried = rehearse(config, &backup, &request, &mut found, progress).await?;
+            let carried = rehearse(config, &backup, &request, None, &mut found, progress).await?;
             if found.is_protected {
                 membership.inherit_protection().await?;
                 // Before the data, which another restore could take from the copy.

@@ -2,36 +2,43 @@
 //! every reason to fail, and every surprise, must be known before. The object store is only read.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::sync::Arc;
+use std::{future, io};
 
 use futures_util::stream::{self, StreamExt};
+use net::rt::{self, Either};
 use node_membership::cluster::{Carried, protection::ProtectionError};
 use node_model::ids::GroupId;
 use node_model::stream::StreamName;
 use node_policy::config::{AccessMode, Config};
-use node_raftstore::objects::{ColdReadError, StoredRun, key_of};
+use node_raftstore::objects::{ColdReadError, Silence, StoredRun, key_of};
 use node_raftstore::replication::Groups;
 
 use super::lifetimes::{Lifetimes, sample};
 use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::request::Request;
-use super::{BackupReader, Found, Progress, RestoreError, later, registers, timestamp};
+use super::{BackupReader, Found, Progress, RestoreError, await_silence, later, registers, timestamp};
 
 /// Cold data that is read and verified, the newest first. Of the rest, a listing shows only that it exists: a restore
 /// does not copy it, and must not take as long as reading terabytes.
 const COLD_BYTES_MAX: u64 = 256 << 20;
 
-/// Adds the effects of a restore to `found`, and returns what it carries forward.
+/// Adds the effects of a restore to `found`, and returns what it carries forward. With a `silence`, a heartbeat ends the
+/// rehearsal: the restore would be rejected after it anyway.
 pub(super) async fn rehearse(
     config: &Config,
     backup: &Arc<BackupReader>,
     request: &Request,
+    silence: Option<&Silence<'_>>,
     found: &mut Found,
     progress: &mut dyn Progress,
 ) -> Result<Carried, RestoreError> {
     let groups = request.start_groups(config, found, backup).await?;
-    let checked = Box::pin(check(backup, &groups, request.now_ms, found, progress)).await;
+    let checking = Box::pin(check(backup, &groups, request.now_ms, found, progress));
+    let checked = match rt::race(checking, Box::pin(until_heartbeat(silence))).await {
+        Either::Left(checked) => checked,
+        Either::Right(still_running) => Err(still_running),
+    };
     groups.shutdown().await;
     drop(groups);
     let mut carried = checked?;
@@ -47,6 +54,16 @@ pub(super) async fn rehearse(
         });
     }
     Ok(carried)
+}
+
+/// Ends only if the cluster turns out to run. Any other result is left to the wait that follows the rehearsal.
+async fn until_heartbeat(silence: Option<&Silence<'_>>) -> RestoreError {
+    if let Some(silence) = silence
+        && let Err(error @ RestoreError::StillRunning { .. }) = await_silence(silence, &mut ()).await
+    {
+        return error;
+    }
+    future::pending().await
 }
 
 async fn check(

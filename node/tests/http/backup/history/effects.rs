@@ -199,6 +199,23 @@ fn a_rollback_that_lacks_data_or_is_declined_writes_nothing() {
 }
 
 #[test]
+fn a_heartbeat_ends_the_rehearsal_of_a_restore() {
+    within(async {
+        let (server, store) = backed_up_node().await;
+        // The rehearsal alone would wait for the cold data, and then blame the object store.
+        let slow = Arc::new(store.share());
+        slow.unreachable.set("/group-", 0);
+        let mut config = config();
+        config.cold.patience = Duration::from_secs(20);
+        let (disk, request) = (environment().disk, request(Target::default()));
+        let prepared = Box::pin(restore::prepare(&config, disk, slow, request, &mut ())).await;
+        let error = prepared.unwrap_err();
+        assert!(matches!(error, RestoreError::StillRunning { .. }), "{error}");
+        end(vec![server]).await;
+    });
+}
+
+#[test]
 fn an_automatic_restore_of_a_corrupt_backup_writes_nothing() {
     within(async {
         let (server, store) = backed_up_node().await;
