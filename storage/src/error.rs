@@ -16,6 +16,9 @@ pub enum ColdError {
     /// The object doesn't exist.
     #[error("object not found")]
     NotFound,
+    /// The object is in a storage class from which an operator must restore it, which takes minutes to hours.
+    #[error("the object is archived; restore it, and remove the lifecycle rule that archives objects")]
+    Archived,
     /// The request failed. Whether a write took effect is unknown.
     #[error("object store: {0}")]
     Io(#[from] io::Error),

@@ -121,6 +121,7 @@ impl BucketAddress {
             Some(code) if code == CLOCK_SKEW_CODE || EXPIRED_CODES.contains(&code) => {
                 ColdError::Io(io::Error::new(kind, Expired(text)))
             }
+            Some("InvalidObjectState") => ColdError::Archived,
             _ => cold_error(kind, text),
         }
     }
@@ -159,7 +160,7 @@ impl BucketAddress {
             ),
             (_, "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed" | "InvalidRegion")
             | (301 | 307, _) => (InvalidInput, &*other_region),
-            // These three precede the rule for every other 403: Ceph reports an exceeded quota with that status.
+            // These precede the rule for every other 403: Ceph reports an exceeded quota with that status.
             (_, "QuotaExceeded" | "XMinioStorageFull" | "XMinioAdminBucketQuotaExceeded" | "ServiceQuotaExceeded")
             | (507, _) => (
                 StorageFull,
@@ -168,10 +169,6 @@ impl BucketAddress {
             (_, "SlowDown" | "Throttling" | "RequestLimitExceeded" | "ServiceUnavailable") | (429 | 503, _) => {
                 (ResourceBusy, "the object store is throttling requests")
             }
-            (_, "InvalidObjectState") => (
-                Other,
-                "the object is archived; restore it, and remove the lifecycle rule that archives objects",
-            ),
             (_, "AccessDenied" | "AllAccessDisabled") | (401 | 403, _) => (
                 PermissionDenied,
                 "access denied by the user or bucket policy; allow s3:ListBucket on the bucket, s3:PutObject, \

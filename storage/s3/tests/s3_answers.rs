@@ -194,6 +194,13 @@ async fn repeated_failures_are_returned_with_their_kind() {
 }
 
 #[tokio::test]
+async fn an_archived_object_is_no_permission_error() {
+    let fake = ScriptedStore::new(|_, _| refuse("403 Forbidden", "InvalidObjectState")).await;
+    let read = open(fake.options()).await.get_range("a", 0..1).await;
+    assert!(matches!(read, Err(ColdError::Archived)), "{read:?}");
+}
+
+#[tokio::test]
 async fn permission_errors_say_what_to_do() {
     let cases = [
         ("InvalidAccessKeyId", "unknown access key id"),

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    io,
     ops::{Bound, Range},
     sync::{Mutex, MutexGuard, PoisonError},
 };
@@ -82,7 +81,7 @@ impl ColdStore for MemoryColdStore {
             check_key(&key)?;
             let object = self.objects().get(&key).cloned().ok_or(ColdError::NotFound)?;
             if self.archived().contains(&key) {
-                return Err(io::Error::other(format!("object {key} is archived")).into());
+                return Err(ColdError::Archived);
             }
             let clamp = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(object.len());
             let (start, end) = (clamp(range.start), clamp(range.end));

@@ -7,7 +7,7 @@ use super::envelope::BadObject;
 /// Why bytes could not be read. The message names the object.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ColdReadError {
-    /// The store did not answer in time.
+    /// The store did not respond in time, or the object is archived.
     #[error("cannot read object {key} from the object store: {because}")]
     Unreachable {
         /// The object.

@@ -429,6 +429,12 @@ impl Store {
                     }
                     return Err(ColdReadError::Missing { key: key.clone() });
                 }
+                // No retry would succeed, and a compaction that waits for one delays the audit that reports the object.
+                Ok(Err(error @ ColdError::Archived)) => {
+                    count(&self.traffic.failures, 1);
+                    let (key, because) = (key.clone(), error.to_string());
+                    return Err(ColdReadError::Unreachable { key, because });
+                }
                 // As in the journal and the index, a bad sector is corruption, and no outage that is worth waiting for.
                 Ok(Err(ColdError::Io(error))) if is_media_error(&error) => {
                     media_errors += 1;

@@ -1,6 +1,8 @@
 //! Truncated and archived objects, and what a backup on request verifies.
 
+use node::ids::GroupId;
 use node::objects::Defect;
+use node_testkit::cluster::stream_in;
 
 use super::*;
 
@@ -45,6 +47,30 @@ fn unreadable_cold_data_is_named_and_fails_a_backup_on_request_also_after_a_rest
             assert_eq!(request_backup(&server, &[]).await.0, 200);
             until_healthy(&server).await;
         }
+        end(vec![server]).await;
+    });
+}
+
+#[test]
+fn the_compaction_of_an_archived_object_does_not_delay_the_audit() {
+    within(async {
+        let (store, mut config) = (Arc::<FaultyStore>::default(), single_node());
+        audited(&mut config);
+        config.cold.sweep_every = Duration::from_secs(2);
+        config.cold.patience = Duration::from_secs(20);
+        let server = Server::start(config.clone(), on(&store)).await;
+        let [kept, deleted] = ["kept", "deleted"].map(|prefix| stream_in(GroupId(0), prefix));
+        for (name, copies) in [(&kept, 1), (&deleted, 10)] {
+            server.create(name).await;
+            server.append(name, &DATA.repeat(copies)).await;
+        }
+        rt::sleep(Duration::from_secs(1)).await;
+        let [(key, _)] = <[_; 1]>::try_from(objects(&store, "/group-").await).expect("the streams share an object");
+        store.set_archived(&key, true);
+        assert_eq!(server.call("DELETE", &deleted, &[], b"").await.status(), 204);
+        let began = rt::Instant::now();
+        until_problem(&server, &format!("{key} {}", Defect::Archived)).await;
+        assert!(began.elapsed() < config.cold.sweep_every * 2, "{:?}", began.elapsed());
         end(vec![server]).await;
     });
 }
