@@ -220,6 +220,21 @@ fn an_append_can_require_the_offset_that_was_read() {
 }
 
 #[test]
+fn a_required_offset_hides_no_mistake_in_the_request() {
+    with_server(async |server: &Server| {
+        let condition = format!("\"{}\"", offset(0));
+        for (headers, body, expected) in [
+            (&[][..], &b"+"[..], "missing_content_type"),
+            (&TEXT, b"", "empty_body"),
+            (&[("stream-claim", "true"), ("stream-seq", "1")], b"+", "bad_header"),
+        ] {
+            let headers = [headers, &[("if-match", condition.as_str())]].concat();
+            assert_eq!(code(&server.call("POST", "missing", &headers, body).await), expected);
+        }
+    });
+}
+
+#[test]
 fn an_event_source_detects_a_recreated_stream() {
     with_server(async |server: &Server| {
         let old = recreate(server, "old").await;

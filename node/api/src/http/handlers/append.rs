@@ -9,7 +9,7 @@ use super::{
 };
 use crate::http::{
     body::Reservation,
-    errors::{ApiError, ErrorCode},
+    errors::ApiError,
     headers::{PRODUCER_TRANSIENT, TRUE},
     json,
     request::{self, Creation, SharedOptions, UntypedAppend},
@@ -41,7 +41,7 @@ pub(super) async fn append_or_create(
     creation: Box<Creation>,
     body: Bytes,
 ) -> WriteResult {
-    let append = command(scope.options, stream.clone(), append.typed(body.len())?, body);
+    let append = command(scope.options, stream.clone(), append.typed(body.len()), body);
     match append_in_any_mode(scope, &append).await {
         Err(error) if error.code == "stream_not_found" => {}
         result => return result,
@@ -59,12 +59,8 @@ pub(super) async fn append_or_create(
     append_in_any_mode(scope, &append).await
 }
 
-pub(super) async fn keep_alive(scope: &Scope<'_>, stream: StreamName, body: &Bytes) -> WriteResult {
+pub(super) async fn keep_alive(scope: &Scope<'_>, stream: StreamName) -> WriteResult {
     let Scope { cx, head, options, .. } = *scope;
-    if !body.is_empty() {
-        let message = "Stream-Keep-Alive cannot be combined with a body; every append restarts the idle timeout";
-        return Err(ErrorCode::BadHeader.with_message(message));
-    }
     let mut command = Command::new(stream, Op::KeepAlive, Bytes::new());
     command.options.incarnation = options.incarnation;
     conditions::check_command(cx, options.if_none_match.as_ref(), &command).await?;
@@ -75,13 +71,8 @@ pub(super) async fn claim(
     scope: &Scope<'_>,
     stream: StreamName,
     append: Append,
-    body: &Bytes,
     held: &mut Reservation,
 ) -> WriteResult {
-    if !body.is_empty() {
-        let message = "Stream-Claim cannot be combined with a body; an append needs only Stream-Seq";
-        return Err(ErrorCode::BadHeader.with_message(message));
-    }
     debug_assert!(append.is_claim(0), "the parser has accepted a claim without Stream-Seq");
     attempt(scope, &mut command(scope.options, stream, append, Bytes::new()), held).await
 }

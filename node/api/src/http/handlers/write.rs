@@ -55,6 +55,7 @@ pub(super) async fn execute(
     held: &mut Reservation,
 ) -> WriteResult {
     debug_assert!(write.require_valid().is_ok(), "the write has an invalid header");
+    write.check_body(!body.is_empty())?;
     if write.options.if_tail.is_some() {
         Box::pin(conditions::resolve_offset(cx, &mut write)).await?;
     }
@@ -73,14 +74,14 @@ pub(super) async fn execute(
     // All but the append are boxed, to keep its future small.
     match action {
         WriteAction::Append(append) => {
-            let mut command = append::command(&options, stream, append.typed(body.len())?, body);
+            let mut command = append::command(&options, stream, append.typed(body.len()), body);
             append::append(scope, &mut command, held).await
         }
         WriteAction::AppendOrCreate(append, creation) => {
             Box::pin(append::append_or_create(scope, stream, append, creation, body)).await
         }
-        WriteAction::KeepAlive => Box::pin(append::keep_alive(scope, stream, &body)).await,
-        WriteAction::Claim(append) => Box::pin(append::claim(scope, stream, append, &body, held)).await,
+        WriteAction::KeepAlive => Box::pin(append::keep_alive(scope, stream)).await,
+        WriteAction::Claim(append) => Box::pin(append::claim(scope, stream, append, held)).await,
         WriteAction::Create(creation) => Box::pin(create::create(scope, stream, *creation, body, held)).await,
         WriteAction::Fork(fork) => Box::pin(forks::fork(scope, stream, *fork, body, held)).await,
         WriteAction::Delete(condition) => Box::pin(delete(scope, stream, Op::Delete(condition))).await,

@@ -16,7 +16,7 @@ use super::{
     write_headers::{self, UntypedAppend},
 };
 use crate::http::{
-    errors::ApiError,
+    errors::{ApiError, ErrorCode},
     headers::{Headers, STREAM_IDLE_TIMEOUT, condition, if_match, if_match_offset, incarnation},
 };
 
@@ -155,6 +155,24 @@ impl Write {
     /// 400 for an invalid header whose error [`Write::parse`] has deferred.
     pub(in crate::http) fn require_valid(&self) -> Result<(), ApiError> {
         self.deferred.0.as_deref().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Must succeed before anything looks at the stream, whose state would otherwise hide the mistake.
+    ///
+    /// # Errors
+    /// 400 if the headers require a body, or exclude one.
+    pub(in crate::http) fn check_body(&self, has_body: bool) -> Result<(), ApiError> {
+        let message = match &self.action {
+            WriteAction::Append(append) | WriteAction::AppendOrCreate(append, _) => return append.check_body(has_body),
+            WriteAction::KeepAlive if has_body => {
+                "Stream-Keep-Alive cannot be combined with a body; every append restarts the idle timeout"
+            }
+            WriteAction::Claim(_) if has_body => {
+                "Stream-Claim cannot be combined with a body; an append needs only Stream-Seq"
+            }
+            _ => return Ok(()),
+        };
+        Err(ErrorCode::BadHeader.with_message(message))
     }
 
     /// Whether it closes its stream, at once or through an idle timeout.

@@ -141,24 +141,32 @@ impl UntypedAppend {
         }
     }
 
-    /// Completes the append once its body is known: without a body it must close the stream, with one it has a content
-    /// type.
-    pub(in crate::http) fn typed(self, body_len: usize) -> Result<Append, ApiError> {
-        if body_len == 0 {
-            if self.append.close {
-                return Ok(self.without_body());
-            }
+    /// Without a body it must close the stream, and with one it must have a content type.
+    pub(super) fn check_body(&self, has_body: bool) -> Result<(), ApiError> {
+        if !has_body {
             let empty = "an append must have a body; to close the stream without data, send Stream-Closed: true";
-            return Err(ErrorCode::EmptyBody.with_message(empty));
+            return match self.closes() {
+                true => Ok(()),
+                false => Err(ErrorCode::EmptyBody.with_message(empty)),
+            };
         }
-        if let Some(error) = self.invalid_type {
-            return Err(*error);
+        if let Some(error) = &self.invalid_type {
+            return Err(ApiError::clone(error));
         }
         if self.append.content_type.is_none() {
             let missing = "missing Content-Type; send the content type of the stream";
             return Err(ErrorCode::MissingContentType.with_message(missing));
         }
-        Ok(self.append)
+        Ok(())
+    }
+
+    /// Completes the append once its body is known, and has been checked.
+    pub(in crate::http) fn typed(self, body_len: usize) -> Append {
+        debug_assert!(self.check_body(body_len > 0).is_ok(), "the body was not checked");
+        match body_len {
+            0 => self.without_body(),
+            _ => self.append,
+        }
     }
 }
 

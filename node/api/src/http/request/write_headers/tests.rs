@@ -145,7 +145,8 @@ fn an_append_without_a_body_must_close() {
     ];
     for (given, len, expected) in table {
         let headers = headers(given);
-        let found = append(&headers).unwrap().typed(len);
+        let untyped = append(&headers).unwrap();
+        let found = untyped.check_body(len > 0).map(|()| untyped.typed(len));
         let found = found.map(|append| append.content_type).map_err(|error| error.code);
         assert_eq!(found, expected, "{given:?} {len}");
     }
