@@ -162,7 +162,10 @@ pub enum IdentityError {
     #[error(transparent)]
     Rejected(Rejection),
     /// A running member is of a release that this one cannot work beside.
-    #[error("{0}. This data directory is unchanged, so the earlier binary can still start with it")]
+    #[error(
+        "{0}. The data of this node is unchanged, so the earlier binary can still start with it. If the node is new, \
+         first cancel its addition: see `holdfast cluster operations`"
+    )]
     TooOld(TooOld),
     /// The startup decided on a step that is impossible in its stage.
     #[error("internal error: unexpected startup step {0}")]

@@ -512,6 +512,11 @@ fn a_value_out_of_bounds_is_answered_with_the_bounds() {
             "[http]\nlong_poll_timeout = \"1h\"",
             "line 3: http.long_poll_timeout: 1h is out of range: must be between 100ms and 5m",
         ),
+        (
+            "[raft]\nlog_format = 11",
+            "line 3: raft.log_format: 11 is out of range: must be between 12 and 13; remove the setting, and restart all \
+             nodes with the previous release before you install this one",
+        ),
     ];
     for (lines, answer) in table {
         assert_eq!(errors_of(lines), [answer], "{lines}");

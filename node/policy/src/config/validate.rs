@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use node_model::ids::NodeId;
+use node_model::stream::LOG_FORMAT_MIN;
 
 use super::{
     Cluster, ColdBackend, Config, S3, S3Encryption, Subscriptions, VERSION, VOTER_COUNTS, exposure, roots,
@@ -68,6 +69,14 @@ fn bounds(config: &Config, found: &mut Violations) {
                     format!("unsupported version {version}: this release supports only version {VERSION}"),
                 );
             }
+            // Removing the setting would satisfy this check, but the node would then exit beside its peers.
+            ("raft.log_format", Some(violation)) if config.raft.log_format < LOG_FORMAT_MIN.into() => found.add(
+                "raft.log_format",
+                format!(
+                    "{violation}; remove the setting, and restart all nodes with the previous release before you \
+                     install this one"
+                ),
+            ),
             // `members` says that it is missing.
             ("cluster.bootstrap_node_id", _)
                 if config
