@@ -114,7 +114,7 @@ struct Tool {
 
 impl Tool {
     fn install(shell: &Shell) -> Result<Self> {
-        if !shell.capture(&["cargo", "llvm-cov", "--version"])?.0.success() {
+        if !shell.capture(&["sh", "-c", "command -v cargo-llvm-cov"])?.0.success() {
             shell.run(&["cargo", "install", "--quiet", "--locked", "cargo-llvm-cov"])?;
         }
         let target = root().join("target/coverage");

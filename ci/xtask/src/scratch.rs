@@ -24,6 +24,8 @@ pub fn reuse_dependencies(shell: &Shell, other_target: &Path) -> Result<()> {
         return Ok(());
     }
     fs::create_dir_all(&to)?;
+    // Cargo tags only a target directory that it has created, and cleans no other.
+    fs::copy(target().join("CACHEDIR.TAG"), other_target.join("CACHEDIR.TAG"))?;
     let copy = ["cp", "-a", "--update", "--reflink=auto", "build", word(&to)?];
     shell.within(&from).run(&copy)
 }
