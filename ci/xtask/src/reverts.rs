@@ -18,9 +18,6 @@ const TRACK_RECORD: &str = "scenarios/TRACK-RECORD.md";
 /// The recorded failures, each in a file `SCENARIO-SEED.toml`.
 const CORPUS: &str = "scenarios/corpus";
 
-/// The entries of the corpus that are older than the rule that each has a revert.
-const WITHOUT_REVERT: &str = "scenarios/corpus/without-revert.txt";
-
 /// The crates whose bugs are false positives, which the track record does not list.
 const SIMULATOR: [&str; 3] = ["jepsen/", "scenarios/", "sim/"];
 
@@ -36,8 +33,7 @@ const TIMEOUT: &str = "300s";
 /// The reverts whose test does not exist, or is not in the same row of the track record, and the corpus entries without a revert.
 pub(crate) fn problems(shell: &Shell, reverts: &[Bug]) -> Result<Vec<String>> {
     let record = fs::read_to_string(root().join(TRACK_RECORD))?;
-    let without_revert = fs::read_to_string(root().join(WITHOUT_REVERT))?;
-    let mut problems = corpus_problems(&corpus_entries()?, reverts, &without_revert);
+    let mut problems = corpus_problems(&corpus_entries()?, reverts);
     for Bug { name, test, files, .. } in reverts {
         let is_false_positive = files.iter().all(|file| SIMULATOR.iter().any(|it| file.starts_with(it)));
         let has_cell = |row: &str, cell: &str| cell.is_empty() || row.contains(&format!("`{cell}`"));
@@ -68,16 +64,14 @@ fn corpus_entries() -> Result<BTreeSet<String>> {
     Ok(entries)
 }
 
-/// Each entry must be named by a revert or by the list of older entries, and these must name only entries that exist.
-fn corpus_problems(entries: &BTreeSet<String>, reverts: &[Bug], without_revert: &str) -> Vec<String> {
-    let older = without_revert.lines().filter(|line| !line.starts_with('#'));
-    let linked = reverts.iter().flat_map(|revert| revert.entries.iter().cloned());
-    let named: BTreeSet<String> = older.map(String::from).chain(linked).collect();
+/// Each entry must be named by a revert, and reverts must name only entries that exist.
+fn corpus_problems(entries: &BTreeSet<String>, reverts: &[Bug]) -> Vec<String> {
+    let named: BTreeSet<String> = reverts.iter().flat_map(|revert| revert.entries.clone()).collect();
     let unchecked = entries.difference(&named).map(|entry| {
         format!("{CORPUS}/{entry}.toml needs a patch in scenarios/planted/reverts/ with `# corpus: {entry}`")
     });
     let stale = named.difference(entries);
-    let stale = stale.map(|entry| format!("a revert or {WITHOUT_REVERT} names `{entry}`, which is not in the corpus"));
+    let stale = stale.map(|entry| format!("a revert names `{entry}`, which is not in the corpus"));
     unchecked.chain(stale).collect()
 }
 
@@ -145,7 +139,7 @@ fn check_entry(shell: &Shell, simulator: &str, bug: &str, entry: &str) -> Result
         &format!("{CORPUS}/{entry}.toml"),
     ];
     let result = fails_only_with(shell, bug, &words, RUN_FAILED);
-    result.with_context(|| format!("{entry} (replace it by a directed test if it no longer reaches the bug)"))
+    result.with_context(|| format!("{entry} (see {TRACK_RECORD} if it no longer reaches the bug)"))
 }
 
 /// Requires that a command succeeds without a bug, and has the exit code `failure` with it.
@@ -167,17 +161,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_corpus_entry_needs_a_revert_and_a_deleted_one_is_not_named() {
+    fn a_corpus_entry_needs_a_revert_and_a_deleted_one_is_not_named() {
         let mut revert = Bug::reverts().unwrap().remove(0);
         revert.entries = vec!["linked-1".into()];
         let problems = |entries: &[&str]| {
             let entries = entries.iter().copied().map(String::from).collect();
-            corpus_problems(&entries, std::slice::from_ref(&revert), "# A comment.\nolder-2\n").concat()
+            corpus_problems(&entries, std::slice::from_ref(&revert)).concat()
         };
-        assert_eq!(problems(&["linked-1", "older-2"]), "");
-        assert!(problems(&["linked-1", "older-2", "new-3"]).contains("new-3.toml needs a patch"));
-        assert!(problems(&["linked-1"]).contains("names `older-2`"));
-        assert!(problems(&["older-2"]).contains("names `linked-1`"));
+        assert_eq!(problems(&["linked-1"]), "");
+        assert!(problems(&["linked-1", "new-2"]).contains("new-2.toml needs a patch"));
+        assert!(problems(&[]).contains("names `linked-1`"));
     }
 
     #[test]

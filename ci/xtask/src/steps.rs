@@ -33,7 +33,7 @@ pub const STEPS: &[Step] = &[
     Step::new("tidy", "dependency rules, documents, licences and features", tidy),
     Step::new("advisories", "known vulnerabilities of dependencies", advisories),
     Step::new("workflows", "actionlint accepts the GitHub Actions workflows", workflows),
-    Step::new("patches", "every seeded bug still applies, and every new corpus entry has a revert", planted::check),
+    Step::new("patches", "every seeded bug still applies, and every corpus entry has a revert", planted::check),
     Step::new("tools", "RocksDB and the downloads of the selected steps", tools).in_background(),
     Step::new("build", "the README's test command compiles without warnings or lints", builds::tests),
     Step::new("unit", "unit tests, unoptimised", |shell| quick_test(shell, &["--lib", "--bins"])).only_by_name(),
