@@ -17,7 +17,7 @@ use node_raftstore::replication::Groups;
 use super::lifetimes::{Lifetimes, sample};
 use super::replay::{FilledGroups, reconcile_groups, replay};
 use super::request::Request;
-use super::{BackupReader, Found, Progress, RestoreError, await_silence, later, registers, timestamp};
+use super::{BackupReader, Found, Progress, RestoreError, later, registers, timestamp};
 
 /// Cold data that is read and verified, the newest first. Of the rest, a listing shows only that it exists: a restore
 /// does not copy it, and must not take as long as reading terabytes.
@@ -59,9 +59,10 @@ pub(super) async fn rehearse(
 /// Ends only if the cluster turns out to run. Any other result is left to the wait that follows the rehearsal.
 async fn until_heartbeat(silence: Option<&Silence<'_>>) -> RestoreError {
     if let Some(silence) = silence
-        && let Err(error @ RestoreError::StillRunning { .. }) = await_silence(silence, &mut ()).await
+        && let Ok(Some(heartbeat)) = silence.next_heartbeat(|_, _| {}).await
     {
-        return error;
+        let cluster = silence.cluster;
+        return RestoreError::StillRunning { cluster, heartbeat };
     }
     future::pending().await
 }
