@@ -14,6 +14,9 @@ use crate::{layers, switches};
 /// These packages and those of `node` get many codegen units, so that a changed file needs little compilation.
 const PACKAGES: [&str; 5] = ["net", "storage", "sim", "jepsen", "scenarios"];
 
+/// As specified at <https://bford.info/cachedir/>.
+const CACHE_TAG: &str = "Signature: 8a477f597d28d172789f06886806bc55\n";
+
 /// Copies the libraries of the test build into another target directory, unless that has them already.
 ///
 /// # Errors
@@ -25,7 +28,7 @@ pub fn reuse_dependencies(shell: &Shell, other_target: &Path) -> Result<()> {
     }
     fs::create_dir_all(&to)?;
     // Cargo tags only a target directory that it has created, and cleans no other.
-    fs::copy(target().join("CACHEDIR.TAG"), other_target.join("CACHEDIR.TAG"))?;
+    fs::write(other_target.join("CACHEDIR.TAG"), CACHE_TAG)?;
     let copy = ["cp", "-a", "--update", "--reflink=auto", "build", word(&to)?];
     shell.within(&from).run(&copy)
 }
