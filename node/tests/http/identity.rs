@@ -222,6 +222,8 @@ fn an_append_can_require_the_offset_that_was_read() {
 #[test]
 fn a_required_offset_hides_no_mistake_in_the_request() {
     with_server(async |server: &Server| {
+        // It waits until the node has joined its cluster.
+        server.create("other").await;
         let condition = format!("\"{}\"", offset(0));
         for (headers, body, expected) in [
             (&[][..], &b"+"[..], "missing_content_type"),
