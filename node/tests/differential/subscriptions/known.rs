@@ -161,11 +161,19 @@ pub(super) const KNOWN: &[KnownDifference] = &[
     },
     KnownDifference {
         request: "a claim right after appends to several streams",
-        ours: "may list only some of them; the others are in the next wake",
+        ours: "may list only some of them as pending; the others are in the next wake",
         theirs: "lists all",
         reason: "appends reach a subscription asynchronously; only `NO_PENDING_WORK` waits for all of them",
         diverges: true,
-        explains: |case| case.of_stream("link_type") == ["", "glob"] && case.of_stream("has_pending") == ["", "true"],
+        explains: |case| match (case.of_stream("link_type"), case.of_stream("has_pending")) {
+            (["", "glob"], ["", "true"]) => true,
+            // A wake also lists the explicit streams that it takes for idle.
+            (["explicit", "explicit"], ["false", "true"]) => {
+                let is_of_tail = matches!(case.key.rsplit('/').next(), Some("has_pending" | "tail_offset"));
+                is_of_tail && matches!(case.step, Step::Claim(_))
+            }
+            _ => false,
+        },
     },
     KnownDifference {
         request: "`done` right after an append to a stream that it does not acknowledge",
