@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { Server } from "./client.mjs";
 import { blocks, freePort, Program, until } from "./programs.mjs";
 
-/** @typedef {{next: string, time: string, value: {question?: string, answer?: string}}} Envelope */
+/** @typedef {{offset: string, next: string, time: string, value: {question?: string, answer?: string}}} Envelope */
 
 /** An upper bound for a restore, which first waits 30 s for heartbeats, on a loaded machine. */
 const TIMEOUT_S = 180;
@@ -36,6 +36,16 @@ async function startObjectStore(root, env) {
 async function start(nodes) {
   await Promise.all(nodes.map((node) => node.start()));
   await Promise.all(nodes.map((node) => node.ready()));
+}
+
+/**
+ * Each operation makes a new incarnation, in which the messages must keep their positions.
+ * @param {Envelope} message
+ * @returns {Envelope}
+ */
+function withoutIncarnation(message) {
+  const [offset, next] = [message.offset, message.next].map((qualified) => qualified.split("~")[0]);
+  return { ...message, offset, next };
 }
 
 /** The rooms, their workers, and what both must never lose or repeat. */
@@ -102,7 +112,8 @@ class Chat {
     const output = () => this.workers.map((worker) => worker.output.slice(-1500)).join("");
     await until(() => this.#isIdle(), TIMEOUT_S).catch(() => assert.fail(`jobs remain after ${after}:\n${output()}`));
     for (const room of ROOMS) {
-      const [messages, earlier] = [await this.#read(room), this.seen[room] ?? []];
+      const messages = (await this.#read(room)).map(withoutIncarnation);
+      const earlier = this.seen[room] ?? [];
       const actual = {
         after,
         earlier: messages.slice(0, earlier.length),
