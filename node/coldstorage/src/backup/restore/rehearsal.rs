@@ -23,8 +23,8 @@ use super::{BackupReader, Found, Progress, RestoreError, later, registers, times
 /// does not copy it, and must not take as long as reading terabytes.
 const COLD_BYTES_MAX: u64 = 256 << 20;
 
-/// Adds the effects of a restore to `found`, and returns what it carries forward. With a `silence`, a heartbeat ends the
-/// rehearsal: the restore would be rejected after it anyway.
+/// Adds the effects of a restore to `found`, and returns what it carries forward. With a `silence`, a heartbeat ends
+/// the rehearsal: the restore would be rejected after it anyway.
 pub(super) async fn rehearse(
     config: &Config,
     backup: &Arc<BackupReader>,
